@@ -1,12 +1,12 @@
 //! Long-running tasks with names. A task that ends before it was told to is a fault, which names the task and says why it ended.
 //!
-//! Besides, what many tasks do: have another thread work, see what work costs, and send news on a watch.
+//! Besides, what many tasks do: have another thread work, see what work costs, wait for a time that there may not be, and send news on a watch.
 
 use crate::clock::thread_cpu_us;
 use futures_util::FutureExt;
 use std::{
     any::Any,
-    future::{Future, poll_fn},
+    future::{Future, pending, poll_fn},
     panic::{AssertUnwindSafe, resume_unwind},
     pin::pin,
     sync::{Arc, Mutex, MutexGuard},
@@ -15,6 +15,7 @@ use std::{
 use tokio::{
     sync::watch,
     task::{JoinHandle, spawn_blocking},
+    time::{Instant, sleep_until},
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -93,7 +94,7 @@ impl Tasks {
         match fault.wait_for(Option::is_some).await.map(|fault| fault.clone()) {
             Ok(Some(fault)) => fault,
             // `self` holds the sender, and what was waited for is there.
-            Ok(None) | Err(_) => std::future::pending().await,
+            Ok(None) | Err(_) => pending().await,
         }
     }
 
@@ -159,6 +160,14 @@ pub async fn with_cost<T>(work: impl Future<Output = T>) -> (T, Duration) {
     })
     .await;
     (done, Duration::from_micros(cost_us))
+}
+
+/// Waits until then; for ever where nothing is due. Cancel-safe.
+pub async fn sleep_until_some(due: Option<Instant>) {
+    match due {
+        Some(due) => sleep_until(due).await,
+        None => pending().await,
+    }
 }
 
 /// Sends a value unless it is there already, so that news alone wake those who wait. Returns whether it was news.

@@ -35,7 +35,7 @@ use crate::{
     raft::RaftView,
     reconcile::{ReconcileInputs, ReconcileReport, VipsReady},
     rules::{ClusterState, Target, security::PeerKeys},
-    tasks::send_news,
+    tasks::{send_news, sleep_until_some},
     verdict::{HeardVerdicts, Numberings, Observation, ToldWeights, Witnesses},
 };
 use std::{
@@ -294,7 +294,7 @@ impl FanOut {
                 changed = again(moved_off) => changed,
                 changed = again(holds) => changed,
                 changed = again(withdrawn) => changed,
-                () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => Ok(()),
+                () = sleep_until_some(due) => Ok(()),
             };
             if changed.is_err() {
                 return Ok(());

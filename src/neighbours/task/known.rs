@@ -6,11 +6,12 @@ use crate::{
     guard::GuardHandle,
     model::{NeighbourReport, NodeName},
     rules::ClusterState,
+    tasks::sleep_until_some,
 };
 use std::{future::pending, sync::Arc, time::Duration};
 use tokio::{
     sync::watch,
-    time::{Instant, sleep, sleep_until},
+    time::{Instant, sleep},
 };
 
 /// What is gossiped comes in bursts, which are taken together.
@@ -53,7 +54,7 @@ impl NeighbourInputs {
         // Both are cancel-safe: what has changed is looked at in any case.
         tokio::select! {
             () = self.changed() => {}
-            () = sleep_until(at.unwrap_or_else(Instant::now)), if at.is_some() => {}
+            () = sleep_until_some(at) => {}
         }
     }
 }
