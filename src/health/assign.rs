@@ -1,6 +1,9 @@
 //! Which targets this node observes, and which of them other observers find suspect or down.
 
-use super::{in_path::InPath, schedule};
+use super::{
+    in_path::{InPath, ServerInPath},
+    schedule,
+};
 use crate::{
     base::shared::Shared,
     model::{Check, NodeName, VipName, Weight},
@@ -32,7 +35,7 @@ pub struct Assignment {
     /// The member that the server runs on.
     pub node: Option<NodeName>,
     /// What it is asked for besides.
-    pub in_path: Option<Shared<InPath>>,
+    pub in_path: Option<ServerInPath>,
     /// The server's weight in the rules, which matters where it has several checks.
     pub weight: Weight,
     /// The target's other checks; these have none themselves.
@@ -96,6 +99,7 @@ impl HealthInputs {
 pub fn assignments(me: &NodeName, state: &ClusterState, observers: &TargetObservers) -> Assignments {
     // Those made so far, by where in `state` they are: most servers have the check of their service.
     let mut checks = BTreeMap::<*const Check, Shared<Check>>::new();
+    let mut in_paths = BTreeMap::<InPath, Shared<InPath>>::new();
     state
         .rules
         .checked_targets()
@@ -110,7 +114,9 @@ pub fn assignments(me: &NodeName, state: &ClusterState, observers: &TargetObserv
                 position,
                 of: chosen.names.len(),
                 node: node.clone(),
-                in_path: InPath::of(me, state, service, server, check).map(Shared::from),
+                in_path: InPath::of(me, state, service, server, check).map(|asked| {
+                    (server.address, in_paths.entry(asked).or_insert_with_key(|asked| asked.clone().into()).clone())
+                }),
                 weight: server.weight,
                 further: Vec::new(),
             });
@@ -207,6 +213,20 @@ mod tests {
         assert_eq!(assigned("d2"), ["web/r1 at 10.0.0.2:8080: 1 of 3", "web/r2 at 10.0.0.3:8080: 1 of 3"]);
         assert_eq!(assigned("r1"), ["web/r2 at 10.0.0.3:8080: 2 of 3"]);
         assert_eq!(assigned("x"), [""; 0]);
+    }
+
+    #[test]
+    fn servers_that_are_asked_for_the_same_vips_share_that() {
+        let mut state = fixture::cluster();
+        let asked = |state: &ClusterState| {
+            let all = assignments(&node("d1"), state, &observers_of_targets(state, &everybody(state)));
+            ["r1", "r2"].map(|server| all[&fixture::target("http", server)].in_path.clone().unwrap())
+        };
+        let [(_, r1), (_, r2)] = asked(&state);
+        assert_ne!(r1, r2, "each has an agent that says whether the VIP is in place");
+        ["r1", "r2"].into_iter().for_each(|server| fixture::server_of(&mut state.rules, server).agentless = true);
+        let [(r1, of_r1), (r2, of_r2)] = asked(&state);
+        assert!(r1 != r2 && of_r1.is_same(&of_r2));
     }
 
     #[test]

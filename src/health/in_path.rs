@@ -1,6 +1,7 @@
 //! Whether a server answers for the VIP, beside what the check asks at the server's own address, or whether its answers come back where the director translates them. Pure.
 
 use crate::{
+    base::shared::Shared,
     in_path::{Heard, asked_for, by, packets::AskedFor},
     model::{Check, ForwardMethod, NodeName, RealServer, Service, VipName, check::steps::Transport},
     reconcile::VipsReady,
@@ -20,11 +21,12 @@ const SHORTEST: Duration = Duration::from_millis(150);
 /// Noted of a server that is up: the answers that this director translates do not come back to it.
 pub const NO_WAY_BACK: &str = "answers to other networks do not come back through this director";
 
-/// What a server is asked for besides.
-#[derive(Clone, PartialEq, Eq, Debug)]
+/// A server's own address, and what it is asked for besides.
+pub type ServerInPath = (IpAddr, Shared<InPath>);
+
+/// What a server is asked for besides. It is the same for most servers of a service, which share it.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct InPath {
-    /// The server's address.
-    pub server: IpAddr,
     /// How its packets reach it.
     pub forward: ForwardMethod,
     /// What it is asked for, of each VIP. Where packets are translated, it is asked for itself.
@@ -53,7 +55,6 @@ impl InPath {
         let is_checked = |port| check_address(service, server, check) == SocketAddr::new(server.address, port);
         let node = state.node_of(server).filter(|_| !server.agentless);
         Some(Self {
-            server: server.address,
             forward: server.forward,
             must_listen: check.kind.transport() == Some(Transport::Tcp) && port.is_some_and(is_checked),
             vips,
@@ -78,10 +79,10 @@ impl InPath {
         (took * TIMES).max(SHORTEST).min(timeout)
     }
 
-    /// All questions: those of [`InPath::vips`], and where one is for an echo, another one for an echo from its own address.
-    pub fn questions(&self) -> Vec<AskedFor> {
+    /// All questions to `server`: those of [`InPath::vips`], and where one is for an echo, another one for an echo from its own address.
+    pub fn questions(&self, server: IpAddr) -> Vec<AskedFor> {
         let is_echo = |asked: &AskedFor| matches!(asked, AskedFor::Echo(_));
-        let own = self.vips.iter().any(is_echo).then_some(AskedFor::Echo(self.server));
+        let own = self.vips.iter().any(is_echo).then_some(AskedFor::Echo(server));
         self.vips.iter().copied().chain(own).collect()
     }
 
@@ -123,6 +124,8 @@ mod tests {
         rules::fixture::{cluster, name, server_of, service},
     };
 
+    const R1: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 21));
+
     fn of(state: &ClusterState, server: &str) -> Option<InPath> {
         let service = &state.rules.services[&name("http")];
         InPath::of(&name("d1"), state, service, &service.servers[&name(server)], service.check.as_ref()?)
@@ -134,7 +137,7 @@ mod tests {
         let asked = of(&state, "r1").unwrap();
         let to = AskedFor::Connection("192.0.2.100:80".parse().unwrap());
         assert_eq!((asked.vips.as_slice(), asked.must_listen), (&[to][..], true));
-        assert_eq!(asked.questions(), [to]);
+        assert_eq!(asked.questions(R1), [to]);
         service(&mut state.rules).check.as_mut().unwrap().port = Some(8080);
         assert!(!of(&state, "r1").unwrap().must_listen, "another port says nothing of this one");
         server_of(&mut state.rules, "r2").forward = ForwardMethod::SourceNat;
@@ -174,7 +177,7 @@ mod tests {
         service(&mut state.rules).listener = Listener::Ports(Protocol::Udp, Ports::one(53));
         let asked = of(&state, "r1").unwrap();
         let (vip, own) = (AskedFor::Echo("192.0.2.100".parse().unwrap()), AskedFor::Echo("192.0.2.21".parse().unwrap()));
-        assert_eq!((asked.questions(), asked.must_listen), (vec![vip, own], false));
+        assert_eq!((asked.questions(R1), asked.must_listen), (vec![vip, own], false));
         let silent = |others_answer| Heard::Silence { others_answer };
         let silence = "no answer to pings of 192.0.2.100 by direct routing, though at its own address (no VIP? firewall?)";
         for (heard, fault) in [
@@ -212,7 +215,7 @@ mod tests {
         let r1 = server_of(&mut state.rules, "r1");
         (r1.forward, r1.port, r1.agentless) = (ForwardMethod::Nat, Some(8080), true);
         let asked = of(&state, "r1").unwrap();
-        assert_eq!(asked.questions(), [AskedFor::Connection("192.0.2.21:8080".parse().unwrap())]);
+        assert_eq!(asked.questions(R1), [AskedFor::Connection("192.0.2.21:8080".parse().unwrap())]);
         let held_by = |node: &str| BTreeSet::from([(name::<VipName>("front"), name::<NodeName>(node))]);
         assert!(asked.is_open(&BTreeMap::new(), &held_by("d1")) && !asked.is_open(&BTreeMap::new(), &held_by("d2")));
         let fault = |heard| asked.fault(&[heard]);

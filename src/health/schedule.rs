@@ -15,8 +15,8 @@ use std::time::Duration;
 const HURRY: Duration = Duration::from_millis(100);
 /// All observers of a target together probe no more often in an interval than so many that probe once each.
 const BUDGET: u32 = 5;
-/// In so many moments of a second, or of a shorter interval, probes begin: who asks hundreds of servers wakes up once for several of them. Up to six observers take turns in the same moments.
-const SLOTS: u128 = 60;
+/// In so many moments of a second, or of a shorter interval, probes begin: who asks hundreds of servers wakes up once for several of them. Three or five observers take turns in the same moments.
+const SLOTS: u128 = 15;
 
 /// The time from the start of a failed probe, or of the last probe before an alarm, to the start of the next one. If the probe took longer, the next
 /// one follows at once.

@@ -1,27 +1,20 @@
 //! Which targets are asked the same: one probe is for all of them. Pure.
 
 use super::assign::{Assignment, TargetCheck};
-use crate::model::tables::fill;
-use std::collections::BTreeSet;
 
-/// The checks of the targets that this node observes, each behind its fingerprint. `None` comes before all that have the same one, and is never in it.
+/// The checks of this node that have the same fingerprint as another one, each behind it, in order. Most checks are not among them.
 #[derive(Debug, Default)]
-pub(super) struct ProbeSharers(BTreeSet<(u32, Option<TargetCheck>)>);
+pub(super) struct ProbeSharers(Box<[(u32, TargetCheck)]>);
 
 impl ProbeSharers {
-    /// Takes a check in.
-    pub(super) fn add(&mut self, asked: &TargetCheck, assignment: &Assignment) {
-        self.0.insert((assignment.fingerprint, Some(asked.clone())));
-    }
-
-    /// Takes one out that was taken in with this assignment.
-    pub(super) fn remove(&mut self, asked: &TargetCheck, assignment: &Assignment) {
-        self.0.remove(&(assignment.fingerprint, Some(asked.clone())));
-    }
-
-    /// Leaves no empty room between them.
-    pub(super) fn fill(&mut self) {
-        fill(&mut self.0);
+    /// Of all checks that this node makes.
+    pub(super) fn among<'a>(checks: impl Iterator<Item = (&'a TargetCheck, &'a Assignment)>) -> Self {
+        // A script is told of which target it is asked, and a file may be that of one server: these are asked for each target.
+        let exchanges = checks.filter(|(_, assignment)| assignment.check.kind.is_exchange());
+        let mut all: Vec<(u32, &TargetCheck)> = exchanges.map(|(asked, assignment)| (assignment.fingerprint, asked)).collect();
+        all.sort_unstable();
+        let alike = all.chunk_by(|one, next| one.0 == next.0).filter(|alike| alike.len() > 1).flatten();
+        Self(alike.map(|(fingerprint, asked)| (*fingerprint, (*asked).clone())).collect())
     }
 
     /// The other checks that a probe for this one is for: those that ask the same as often. `assigned`: how each is made.
@@ -31,12 +24,9 @@ impl ProbeSharers {
         assignment: &Assignment,
         assigned: impl Fn(&TargetCheck) -> Option<&'a Assignment>,
     ) -> Vec<TargetCheck> {
-        // A script is told of which target it is asked, and a file may be that of one server: these are asked for each target.
-        if !assignment.check.kind.is_exchange() {
-            return Vec::new();
-        }
-        let alike = self.0.range((assignment.fingerprint, None)..).take_while(|(of, _)| *of == assignment.fingerprint);
-        let others = alike.filter_map(|(_, other)| other.as_ref()).filter(|other| *other != asked);
+        let first = self.0.partition_point(|(of, _)| *of < assignment.fingerprint);
+        let alike = self.0[first..].iter().take_while(|(of, _)| *of == assignment.fingerprint);
+        let others = alike.map(|(_, other)| other).filter(|other| *other != asked);
         others.filter(|other| assigned(other).is_some_and(|other| is_same(other, assignment))).cloned().collect()
     }
 }
@@ -71,8 +61,9 @@ mod tests {
 
     #[test]
     fn targets_share_a_probe_that_asks_the_same_as_often() {
-        let (web, shop) = (target("web"), target("shop"));
+        let (web, shop, mail) = (target("web"), target("shop"), target("mail"));
         let tcp = asked(CheckKind::Tcp);
+        let alone = Assignment { fingerprint: 0, ..tcp.clone() };
         let mut slower = tcp.clone();
         slower.check.interval = Duration::from_secs(9);
         let elsewhere = Assignment { address: "10.0.0.2:80".parse().unwrap(), ..tcp.clone() };
@@ -85,15 +76,10 @@ mod tests {
             (&tcp, &elsewhere, false),
             (&file, &file, false),
         ] {
-            let mut sharers = ProbeSharers::default();
-            sharers.add(&web, one);
-            sharers.add(&shop, other);
-            let others = |sharers: &ProbeSharers| sharers.others(&web, one, |asked| (*asked == shop).then_some(other));
-            assert_eq!(others(&sharers), if shared { vec![shop.clone()] } else { Vec::new() }, "{other:?}");
-            sharers.remove(&shop, other);
-            assert_eq!(others(&sharers), []);
-            sharers.remove(&web, one);
-            assert!(sharers.0.is_empty());
+            let sharers = ProbeSharers::among([(&web, one), (&mail, &alone), (&shop, other)].into_iter());
+            let others = sharers.others(&web, one, |asked| (*asked == shop).then_some(other));
+            assert_eq!(others, if shared { vec![shop.clone()] } else { Vec::new() }, "{other:?}");
+            assert!(sharers.0.iter().all(|(_, asked)| *asked != mail), "a check that has no like takes no room");
         }
     }
 }

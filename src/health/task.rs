@@ -4,7 +4,7 @@ use super::{
     Assignment, HealthInputs,
     assign::TargetCheck,
     hysteresis::Grade,
-    in_path::InPath,
+    in_path::ServerInPath,
     io::{
         file_watch::FileWatch,
         probe_queue::ProbeQueue,
@@ -198,7 +198,7 @@ impl<P: Prober> Health<P> {
             self.by_check.told(target, assignment).into_iter().for_each(|told| self.tell(target, told));
         }
         fill(&mut self.watched);
-        self.sharers.fill();
+        self.sharers = ProbeSharers::among(self.watched.iter().map(|(asked, watched)| (asked, &**watched.observer.assignment())));
     }
 
     fn watch_files(&mut self) {
@@ -216,7 +216,6 @@ impl<P: Prober> Health<P> {
     fn stop(&mut self, asked: &TargetCheck) {
         if let Some(Watched { observer, .. }) = self.watched.remove(asked) {
             observer.deadline().map(|deadline| self.due.remove(&(deadline, asked.clone())));
-            self.sharers.remove(asked, observer.assignment());
         }
         self.by_check.forget(asked);
         if self.observations.contains_key(&asked.target) {
@@ -227,10 +226,6 @@ impl<P: Prober> Health<P> {
 
     fn assign(&mut self, asked: TargetCheck, assignment: Shared<Assignment>) {
         let now = self.now;
-        if let Some(watched) = self.watched.get(&asked) {
-            self.sharers.remove(&asked, watched.observer.assignment());
-        }
-        self.sharers.add(&asked, &assignment);
         if self.watched.contains_key(&asked) {
             self.with(&asked, |observer| observer.reassign(assignment, now));
             return;
@@ -321,7 +316,7 @@ impl<P: Prober> Health<P> {
             watched.first = self.numbers;
         }
         let in_path = watched.observer.assignment().in_path.clone();
-        let in_path = in_path.filter(|in_path| in_path.is_open(&self.inputs.in_place, &self.inputs.held));
+        let in_path = in_path.filter(|(_, in_path)| in_path.is_open(&self.inputs.in_place, &self.inputs.held));
         Some(ProbedTarget { asked, number: self.numbers, in_path })
     }
 
@@ -338,9 +333,9 @@ impl<P: Prober> Health<P> {
     fn take_answer(&mut self, probed: ProbedTarget, mut answer: ProbeResult) {
         let Some(watched) = self.watched.get(&probed.asked).filter(|watched| watched.first <= probed.number) else { return };
         // The way has changed meanwhile, or the VIP was taken away: such a failure says nothing of the server.
-        let still_asked = |asked: &Shared<InPath>| {
+        let still_asked = |asked: &ServerInPath| {
             watched.observer.assignment().in_path.as_ref() == Some(asked)
-                && asked.is_open(&self.inputs.in_place, &self.inputs.held)
+                && asked.1.is_open(&self.inputs.in_place, &self.inputs.held)
         };
         if answer.grade == Grade::Failed && !probed.in_path.as_ref().is_none_or(still_asked) {
             answer.grade = Grade::NotAsked;

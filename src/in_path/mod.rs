@@ -2,9 +2,10 @@
 //! translation it is asked whether its answers come back.
 //!
 //! `packets` are questions and answers as bytes. `io` has the way of a question and hears answers, also on the director that holds the VIP, where the kernel itself
-//! drops packets that come from it. `task` asks for all health checks of this node; `verify` asks by itself.
+//! drops packets that come from it. `task` asks for all health checks of this node, and `known` is what it remembers of each server; `verify` asks by itself.
 
 pub mod io;
+mod known;
 pub mod packets;
 pub mod task;
 

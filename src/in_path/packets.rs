@@ -14,7 +14,7 @@ const HOP_LIMIT: u8 = 64;
 const WINDOW: u16 = 64_240;
 
 /// What a real server is asked for by one packet.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum AskedFor {
     /// A connection to this address and port, by TCP.
     Connection(SocketAddr),

@@ -6,7 +6,7 @@ use crate::{
     health::{
         assign::{Assignment, TargetCheck},
         hysteresis::Grade,
-        in_path::InPath,
+        in_path::{InPath, ServerInPath},
         observer::ProbeResult,
     },
     in_path::{Asker, Question, packets::AskedFor},
@@ -21,7 +21,7 @@ pub trait Prober: Clone + Send + Sync + 'static {
     fn probe(&self, target: &Target, assignment: &Assignment) -> impl Future<Output = ProbeResult> + Send;
 
     /// Asks a server whose check has passed for what `asked` says, and waits so long for each answer. Returns what is wrong; `None`: nothing is, as far as this node can tell.
-    fn ask_for_vips(&self, asked: &InPath, patience: Duration) -> impl Future<Output = Option<String>> + Send;
+    fn ask_for_vips(&self, asked: &ServerInPath, patience: Duration) -> impl Future<Output = Option<String>> + Send;
 }
 
 /// Probes over the network, or has a script do so.
@@ -38,10 +38,10 @@ impl Prober for NetworkProber {
         probe(&self.scripts, target, assignment.address, &assignment.check).await
     }
 
-    async fn ask_for_vips(&self, asked: &InPath, patience: Duration) -> Option<String> {
-        let InPath { server, forward, .. } = *asked;
+    async fn ask_for_vips(&self, (server, asked): &ServerInPath, patience: Duration) -> Option<String> {
+        let (server, forward) = (*server, asked.forward);
         let ask = |to: AskedFor| self.asker.ask(Question { server, forward, to, patience });
-        asked.fault(&join_all(asked.questions().into_iter().map(ask)).await)
+        asked.fault(&join_all(asked.questions(server).into_iter().map(ask)).await)
     }
 }
 
@@ -53,7 +53,7 @@ pub struct ProbedTarget {
     /// The probe's number for the observer by that check.
     pub number: u64,
     /// What the server is asked for besides, if it passes.
-    pub in_path: Option<Shared<InPath>>,
+    pub in_path: Option<ServerInPath>,
 }
 
 /// Makes the check of `assignment` once, and judges each target by it.
@@ -73,7 +73,7 @@ pub async fn probe_for<P: Prober>(
         };
         let judged = match fault {
             // Its clients may all be where its answers find them: it stays up, and people are told.
-            Some(note) if probed.in_path.as_ref().is_some_and(|in_path| in_path.returns_to.is_some()) => {
+            Some(note) if probed.in_path.as_ref().is_some_and(|(_, in_path)| in_path.returns_to.is_some()) => {
                 ProbeResult { what: format!("{note}; {}", answer.what), ..answer.clone() }
             }
             Some(what) => ProbeResult { grade: Grade::Failed, what, ..answer.clone() },

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{
-    health::{io::probe_queue::MAX_PROBES, peer_alarms},
+    health::{in_path::InPath, io::probe_queue::MAX_PROBES, peer_alarms},
     in_path::packets::AskedFor,
     model::{Check, CheckKind, ForwardMethod, NodeName, VipName, Weight},
     verdict::{Finding, ObserverReport},
@@ -53,7 +53,7 @@ impl Prober for Server {
     }
 
     /// It has no VIP but those with port 80.
-    async fn ask_for_vips(&self, asked: &InPath, _: Duration) -> Option<String> {
+    async fn ask_for_vips(&self, (_, asked): &ServerInPath, _: Duration) -> Option<String> {
         asked.vips.iter().any(|vip| matches!(vip, AskedFor::Connection(to) if to.port() != 80)).then(|| "no answer".to_owned())
     }
 }
@@ -216,7 +216,7 @@ async fn targets_that_are_asked_the_same_are_probed_once_and_judged_each_by_its_
     let of = |service: &str, port: u16| {
         let vips = vec![AskedFor::Connection(SocketAddr::from(([192, 0, 2, 100], port)))];
         let (server, forward) = ("10.0.0.1".parse().unwrap(), ForwardMethod::Dr);
-        let in_path = Some(InPath { server, forward, vips, must_listen: false, word: None, returns_to: None }.into());
+        let in_path = Some((server, InPath { forward, vips, must_listen: false, word: None, returns_to: None }.into()));
         let target = Target { service: service.parse().unwrap(), server: "r1".parse().unwrap() };
         (target, Assignment { in_path, ..assignment("r1", 0) }.into())
     };
@@ -244,7 +244,7 @@ async fn a_server_whose_translated_answers_do_not_come_back_stays_up_and_the_hol
     let own = ("front".parse::<VipName>().unwrap(), "d1".parse::<NodeName>().unwrap());
     let vips = vec![AskedFor::Connection("10.0.0.1:8080".parse().unwrap())];
     let (server, forward, returns_to) = ("10.0.0.1".parse().unwrap(), ForwardMethod::Nat, Some(own.clone()));
-    let in_path = Some(InPath { server, forward, vips, must_listen: false, word: None, returns_to }.into());
+    let in_path = Some((server, InPath { forward, vips, must_listen: false, word: None, returns_to }.into()));
     let assignments = Arc::new(BTreeMap::from([(target("r1"), Assignment { in_path, ..assignment("r1", 0) }.into())]));
     let held_elsewhere = HealthInputs { assignments, ..HealthInputs::default() };
     let node = Node::start(Server::default(), held_elsewhere.clone(), Instant::now(), Duration::ZERO);
@@ -288,7 +288,7 @@ impl Prober for OnePort {
         ProbeResult { grade, what: "by its port".to_owned(), weight: None, took: Duration::ZERO }
     }
 
-    async fn ask_for_vips(&self, _: &InPath, _: Duration) -> Option<String> {
+    async fn ask_for_vips(&self, _: &ServerInPath, _: Duration) -> Option<String> {
         None
     }
 }
@@ -329,7 +329,7 @@ impl Prober for SilentButOne {
         ProbeResult { grade: Grade::Failed, what: "timeout".to_owned(), weight: None, took: assignment.check.timeout }
     }
 
-    async fn ask_for_vips(&self, _: &InPath, _: Duration) -> Option<String> {
+    async fn ask_for_vips(&self, _: &ServerInPath, _: Duration) -> Option<String> {
         None
     }
 }
@@ -375,7 +375,7 @@ impl Prober for Chatty {
         ProbeResult { grade: Grade::Passed, what: format!("answer {number}"), weight: None, took: Duration::ZERO }
     }
 
-    async fn ask_for_vips(&self, _: &InPath, _: Duration) -> Option<String> {
+    async fn ask_for_vips(&self, _: &ServerInPath, _: Duration) -> Option<String> {
         None
     }
 }

@@ -9,7 +9,7 @@ use std::{
     io::{self, Read},
     os::fd::AsRawFd,
 };
-use tokio::io::unix::AsyncFd;
+use tokio::io::{Interest, unix::AsyncFd};
 
 /// What is read of a frame.
 const HEAD_BYTES: usize = 256;
@@ -33,20 +33,31 @@ impl Ear {
         // Otherwise the kernel would copy each packet that a busy director sends. One that does not know the option has none of the newer ones either.
         let _ = ignore_outgoing(&socket);
         socket.bind(&link_address(0, ALL)?)?;
+        // That it can send again would wake this process after each frame.
         // SAFETY: the socket stays open, and is not replaced by another, as long as it is registered.
-        Ok(Self(unsafe { AsyncFd::register(socket) }?))
+        Ok(Self(unsafe { AsyncFd::register_with_interest(socket, Interest::READABLE) }?))
     }
 
     /// The next answer. Cancel-safe: a frame that was not taken stays in the socket.
     pub async fn hear(&self) -> io::Result<Reply> {
         loop {
             let mut ready = self.0.readable().await?;
-            let mut head = [0; HEAD_BYTES];
-            let Ok(read) = ready.try_io(|socket| (&**socket.get_ref()).read(&mut head)) else { continue };
-            if let Some(reply) = reply(&head[..read?]) {
+            let Ok(read) = ready.try_io(|_| self.read()) else { continue };
+            if let Some(reply) = read? {
                 return Ok(reply);
             }
         }
+    }
+
+    /// An answer that is there already; `None`: the next frame is none, or there is no frame.
+    pub fn heard(&self) -> io::Result<Option<Reply>> {
+        self.read().or_else(|error| if error.kind() == io::ErrorKind::WouldBlock { Ok(None) } else { Err(error) })
+    }
+
+    fn read(&self) -> io::Result<Option<Reply>> {
+        let mut head = [0; HEAD_BYTES];
+        let read = self.socket().read(&mut head)?;
+        Ok(reply(&head[..read]))
     }
 
     pub(super) fn socket(&self) -> &Socket {

@@ -8,6 +8,7 @@ use crate::{
 };
 use socket2::{Domain, Protocol, SockFilter, Socket, Type};
 use std::{
+    collections::BTreeMap,
     fs, io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
 };
@@ -47,6 +48,49 @@ pub enum NoWay {
     System(#[from] io::Error),
 }
 
+/// This machine's addresses, and what is known of their interfaces. Each interface is read once, when a way first needs it.
+#[derive(Debug, Default)]
+pub struct OwnLinks {
+    addresses: Vec<InstalledAddress>,
+    interfaces: BTreeMap<String, OwnInterface>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct OwnInterface {
+    /// `None`: its frames are not Ethernet's (`ARPHRD_ETHER`). Answers are heard on such ones alone.
+    mac: Option<Mac>,
+    mtu: usize,
+}
+
+impl OwnLinks {
+    /// With the addresses that questions may come from.
+    pub const fn of(addresses: Vec<InstalledAddress>) -> Self {
+        Self { addresses, interfaces: BTreeMap::new() }
+    }
+
+    /// The addresses.
+    pub fn addresses(&self) -> &[InstalledAddress] {
+        &self.addresses
+    }
+
+    /// Whether a server is in the network of one of them, and that network is an Ethernet.
+    pub fn is_on_ethernet(&mut self, server: IpAddr) -> bool {
+        let via = towards(&self.addresses, server);
+        via.is_some_and(|via| interface(&mut self.interfaces, &via.interface).is_ok_and(|interface| interface.mac.is_some()))
+    }
+}
+
+fn interface(known: &mut BTreeMap<String, OwnInterface>, name: &str) -> io::Result<OwnInterface> {
+    if let Some(interface) = known.get(name) {
+        return Ok(*interface);
+    }
+    let read = |file: &str| fs::read_to_string(format!("/sys/class/net/{name}/{file}"));
+    let is_ethernet = read("type")?.trim() == "1";
+    let mac = if is_ethernet { Some(read("address")?.trim().parse().map_err(io::Error::other)?) } else { None };
+    let mtu = read("mtu")?.trim().parse().map_err(io::Error::other)?;
+    Ok(*known.entry(name.to_owned()).or_insert(OwnInterface { mac, mtu }))
+}
+
 /// The own address in the network of another one.
 pub fn towards(own: &[InstalledAddress], other: IpAddr) -> Option<&InstalledAddress> {
     own.iter().find(|own| own.is_in_network(other))
@@ -69,21 +113,29 @@ impl Way {
         server: IpAddr,
         forward: ForwardMethod,
         segment: Segment,
-        own: &[InstalledAddress],
+        own: &mut OwnLinks,
         mac: Option<Mac>,
     ) -> Result<Self, NoWay> {
+        let OwnLinks { addresses: own, interfaces } = own;
         let by = match forward {
             ForwardMethod::Tun(tunnel) => {
-                let interface = towards(own, server).or_else(|| own.first()).map_or("lo", |own| &own.interface);
+                let name = towards(own, server).or_else(|| own.first()).map_or("lo", |own| &own.interface);
                 let heads = if server.is_ipv4() { 20 } else { 40 } + inner_head(tunnel);
-                By::Tunnel { server, tunnel, most: mtu(interface)?.saturating_sub(heads) }
+                By::Tunnel { server, tunnel, most: interface(interfaces, name)?.mtu.saturating_sub(heads) }
             }
             ForwardMethod::Dr | ForwardMethod::Nat | ForwardMethod::SourceNat => {
                 let via = towards(own, server).ok_or(NoWay::NoNeighbour)?;
-                By::Frame { index: via.index, from: own_mac(&via.interface)?, to: mac.ok_or(NoWay::NoNeighbour)? }
+                let from = interface(interfaces, &via.interface)?.mac;
+                let from = from.ok_or_else(|| io::Error::other(format!("{} has no Ethernet address", via.interface)))?;
+                By::Frame { index: via.index, from, to: mac.ok_or(NoWay::NoNeighbour)? }
             }
         };
         Ok(Self { segment, by })
+    }
+
+    /// By which the answer is known.
+    pub const fn sequence(&self) -> u32 {
+        self.segment.sequence
     }
 
     /// Whether it is through a tunnel, which may be too narrow for long packets.
@@ -125,21 +177,6 @@ impl By {
             By::Tunnel { server, tunnel, .. } => send_by_tunnel(*server, *tunnel, packet),
         }
     }
-}
-
-/// Whether frames of this interface are Ethernet's (`ARPHRD_ETHER`): answers are heard on such ones alone.
-pub fn is_ethernet(interface: &str) -> bool {
-    fs::read_to_string(format!("/sys/class/net/{interface}/type")).is_ok_and(|kind| kind.trim() == "1")
-}
-
-fn own_mac(interface: &str) -> io::Result<Mac> {
-    let text = fs::read_to_string(format!("/sys/class/net/{interface}/address"))?;
-    text.trim().parse().map_err(io::Error::other)
-}
-
-fn mtu(interface: &str) -> io::Result<usize> {
-    let text = fs::read_to_string(format!("/sys/class/net/{interface}/mtu"))?;
-    text.trim().parse().map_err(io::Error::other)
 }
 
 /// Bytes between the outer IP header and the packet.

@@ -6,7 +6,7 @@ use crate::{
     in_path::{
         io::{
             ear::Ear,
-            way::{NoWay, Way, source, towards},
+            way::{NoWay, OwnLinks, Way, source, towards},
         },
         packets::Segment,
     },
@@ -35,6 +35,7 @@ pub async fn ask(paths: &[Path], addresses: &[InstalledAddress], vips: &BTreeSet
     let own: Vec<InstalledAddress> =
         addresses.iter().filter(|own| !vips.contains(&own.address) && own.interface != "lo").cloned().collect();
     let neighbours = neighbours(paths, &own).await;
+    let mut own = OwnLinks::of(own);
     let base = rand::random::<u32>();
     let mut seen = vec![Seen::Silence; paths.len()];
     let mut ways = BTreeMap::new();
@@ -43,7 +44,7 @@ pub async fn ask(paths: &[Path], addresses: &[InstalledAddress], vips: &BTreeSet
             seen[at] = Seen::Answers; // this director is the server, and IPVS hands packets to itself
             continue;
         }
-        match way(path, &own, &neighbours, base.wrapping_add(u32::try_from(at).unwrap_or(0))) {
+        match way(path, &mut own, &neighbours, base.wrapping_add(u32::try_from(at).unwrap_or(0))) {
             Ok(way) => drop(ways.insert(at, way)),
             Err(why) => seen[at] = why,
         }
@@ -102,13 +103,13 @@ async fn neighbours(paths: &[Path], own: &[InstalledAddress]) -> BTreeMap<IpAddr
     found
 }
 
-fn way(path: &Path, own: &[InstalledAddress], neighbours: &BTreeMap<IpAddr, Mac>, sequence: u32) -> Result<Way, Seen> {
+fn way(path: &Path, own: &mut OwnLinks, neighbours: &BTreeMap<IpAddr, Mac>, sequence: u32) -> Result<Way, Seen> {
     if path.is_down && !neighbours.contains_key(&path.server) {
         return Err(Seen::NoNeighbour); // the whole machine may be off, or is beyond a router
     }
     let vip = path.to.address();
     // Where the VIP is on another network than the server, the answer takes the way of those to clients.
-    let from = source(own, path.way, vip, vip)
+    let from = source(own.addresses(), path.way, vip, vip)
         .ok_or_else(|| Seen::Unasked(format!("it has no address of the family of {vip} itself")))?;
     let segment = Segment { from, to: path.to, sequence, is_end: false };
     Way::to(path.server, path.way, segment, own, neighbours.get(&path.server).copied()).map_err(|error| match error {
