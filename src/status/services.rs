@@ -138,7 +138,7 @@ fn server_status(sources: &StatusInput<'_>, votes: &Votes<'_>, service: &Service
         state: if is_in { Pool::In } else { Pool::Out },
         verdict,
         verdict_age_ms: committed.and_then(|(_, why)| age_ms(why.since_unix_ms, sources.unix_now)),
-        why: decision.reason.clone(),
+        why: decision.reason.to_string(),
         steady_ms: committed.and_then(|(_, why)| why.held_back).map(|time| time.as_secs() * 1000),
         in_place,
         agentless: server.agentless,

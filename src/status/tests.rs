@@ -90,7 +90,7 @@ impl World {
     }
 
     fn decides(&mut self, server: &str, presence: Presence) {
-        let decision = Decision { target: target("http", server), presence, reason: "as decided".to_owned(), slow_start: None };
+        let decision = Decision { target: target("http", server), presence, reason: "as decided".into(), slow_start: None };
         self.report.decisions = self.report.decisions.iter().cloned().chain([decision]).collect();
     }
 

@@ -141,12 +141,8 @@ mod tests {
     #[test]
     fn servers_that_get_traffic_are_asked_for_the_vip_and_silence_is_told_with_what_to_do() {
         let state = cluster();
-        let decision = |server: &str, presence| Decision {
-            target: target("http", server),
-            presence,
-            reason: String::new(),
-            slow_start: None,
-        };
+        let decision =
+            |server: &str, presence| Decision { target: target("http", server), presence, reason: "".into(), slow_start: None };
         let decisions = [decision("r1", Presence::In { weight: Weight(1) }), decision("r2", Presence::Out(OutReason::NotJudged))];
         let report = ReconcileReport { decisions: decisions.into_iter().collect(), ..ReconcileReport::default() };
         let (paths, left_out) = paths(&state, &report, |_| true);
@@ -174,7 +170,7 @@ mod tests {
         let decision = |server: &str| Decision {
             target: target("http", server),
             presence: Presence::In { weight: Weight(1) },
-            reason: String::new(),
+            reason: "".into(),
             slow_start: None,
         };
         let decisions = [decision("r1"), decision("r2")].into_iter().collect();
@@ -207,7 +203,7 @@ mod tests {
         let decision = |server: &String| Decision {
             target: target("http", server),
             presence: Presence::In { weight: Weight(1) },
-            reason: String::new(),
+            reason: "".into(),
             slow_start: None,
         };
         let decisions = servers.iter().map(decision).collect();

@@ -10,6 +10,7 @@ use crate::kernel::{
     AddressStep, DataPlane, DataPlaneError, IpvsService, IpvsStep, IpvsUse, KernelState, QuickLook, ReplyRoute, RouteStep,
     ServiceKey, SettingStep, Step, StepError, StepFailure, data_plane::voided,
 };
+use crate::model::tables::fill;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
@@ -228,6 +229,12 @@ fn changed(mut tables: Tables, steps: &[&IpvsStep], failed: &[StepFailure]) -> O
     for step in steps {
         if undone.next_if(|failure| failure.step.ipvs() == Some(*step)).is_none() {
             step.apply_to(&mut tables);
+        }
+    }
+    // Where most of a table is new, it has been filled in order.
+    for of_one in steps.chunk_by(|one, next| one.service() == next.service()) {
+        if let Some(service) = tables.get_mut(of_one[0].service()).filter(|service| of_one.len() > service.dests.len() / 2) {
+            fill(&mut service.dests);
         }
     }
     (!failed.iter().any(|failure| failure.casts_doubt_on(&tables))).then_some(tables)

@@ -15,11 +15,11 @@ use crate::{
     rules::Verdict,
     verdict::{Finding, asked},
 };
+use arcstr::ArcStr;
 
 /// All servers of a service that this director forwards to nobody.
 pub(super) fn not_holder(service: &Service) -> Vec<Decision> {
-    let out = |server: &RealServer| decision(service, server, Presence::Out(OutReason::NotHolder), "");
-    service.servers.values().map(out).collect()
+    decisions(service, |_| (Presence::Out(OutReason::NotHolder), String::new()))
 }
 
 /// Every server of a service that this director forwards, in or out, and the service's sorry server, if it is its turn.
@@ -29,21 +29,14 @@ pub(super) fn decide<'a>(
     keys: &[ServiceKey],
 ) -> (Vec<Decision>, Option<&'a RealServer>) {
     let gives_way = input.state.why_gives_way(service, &input.heard_verdicts);
-    let mut decisions: Vec<Decision> = service
-        .servers
-        .values()
-        .map(|server| {
-            let (presence, reason) = judge(input, service, server, keys);
-            decision(service, server, presence, &reason)
-        })
-        .collect();
+    let mut decisions = decisions(service, |server| judge(input, service, server, keys));
     leave_out_path_faults(input, service, &mut decisions);
     if let Some(how) = &gives_way {
         pool::give_way(how, &mut decisions);
     }
     pool::keep_floor(input, service, |server| takes_new_in_kernel(input, server, keys), &mut decisions);
     for decision in decisions.iter_mut().filter(|decision| pool::is_inhibited(service, decision)) {
-        decision.reason += "; it stays in IPVS with weight 0, so that its connections live on (`inhibit`)";
+        decision.add_reason("it stays in IPVS with weight 0, so that its connections live on (`inhibit`)");
     }
     // Beside one that is down and kept in, a server that has come back is to get all it can take.
     if !decisions.iter().any(|decision| matches!(decision.presence, Presence::Spared { .. })) {
@@ -151,28 +144,35 @@ fn leave_out_path_faults(input: &DesiredInput<'_>, service: &Service, decisions:
     for decision in decisions.iter_mut().filter(|decision| decision.presence.weight().is_some()) {
         let Some(reason) = fault(decision) else { continue };
         if keeps_all {
-            decision.reason += &format!(
-                "; this director alone cannot reach it ({reason}), nor most of this pool: it keeps it in, and leaves the VIP to another director"
-            );
+            decision.add_reason(format_args!(
+                "this director alone cannot reach it ({reason}), nor most of this pool: it keeps it in, and leaves the VIP to another director"
+            ));
         } else if input.in_grace.contains(&decision.target) {
             let grace = DurationText(service.when_down.path_faults.grace);
-            decision.reason += &format!(
-                "; this director alone cannot reach it ({reason}), and leaves it out if that lasts for {grace} (`path_fault_grace`)"
-            );
+            decision.add_reason(format_args!(
+                "this director alone cannot reach it ({reason}), and leaves it out if that lasts for {grace} (`path_fault_grace`)"
+            ));
         } else if some_remain {
-            let out = OutReason::PathFault(reason);
-            decision.reason = out.to_string();
-            decision.presence = Presence::Out(out);
+            decision.take_out(OutReason::PathFault(reason));
         } else {
-            decision.reason += &format!("; this director cannot reach it ({reason}), but it would be left with none");
+            decision.add_reason(format_args!("this director cannot reach it ({reason}), but it would be left with none"));
         }
     }
 }
 
-fn decision(service: &Service, server: &RealServer, presence: Presence, reason: &str) -> Decision {
-    let reason = match &presence {
-        Presence::Out(out) => out.to_string(),
-        Presence::In { .. } | Presence::Kept { .. } | Presence::Spared { .. } => reason.to_owned(),
+/// A decision for each server. `judge` says why one is in; why one is out is part of its presence.
+fn decisions(service: &Service, judge: impl Fn(&RealServer) -> (Presence, String)) -> Vec<Decision> {
+    let mut reason = ArcStr::new();
+    let decide = |server: &RealServer| {
+        let (presence, why_in) = judge(server);
+        let why = match &presence {
+            Presence::Out(out) => out.to_string(),
+            Presence::In { .. } | Presence::Kept { .. } | Presence::Spared { .. } => why_in,
+        };
+        if reason != why {
+            reason = why.into();
+        }
+        Decision { target: target(service, server), presence, reason: reason.clone(), slow_start: None }
     };
-    Decision { target: target(service, server), presence, reason, slow_start: None }
+    service.servers.values().map(decide).collect()
 }

@@ -5,6 +5,7 @@ use crate::{
     model::{NodeName, ServiceName, Weight},
     rules::Target,
 };
+use arcstr::ArcStr;
 use std::{collections::BTreeMap, fmt};
 
 /// Whether this director forwards to a real server.
@@ -75,10 +76,22 @@ pub struct Decision {
     pub target: Target,
     /// Whether it is in or out.
     pub presence: Presence,
-    /// Why, in one line.
-    pub reason: String,
+    /// Why, in one line. Most servers of a service share theirs.
+    pub reason: ArcStr,
     /// It has come back a short while ago, and has so many hundredths of its weight for now.
     pub slow_start: Option<u8>,
+}
+
+impl Decision {
+    /// Says more of why.
+    pub(super) fn add_reason(&mut self, more: impl fmt::Display) {
+        self.reason = arcstr::format!("{}; {more}", self.reason);
+    }
+
+    /// Takes the server out, whatever was decided before.
+    pub(super) fn take_out(&mut self, why: OutReason) {
+        (self.reason, self.presence) = (why.to_string().into(), Presence::Out(why));
+    }
 }
 
 /// All decisions. Those of a service that nothing has touched are shared with former ones.

@@ -54,7 +54,7 @@ impl DirectorsDecisions {
         let is_down = |decision: &Decision| matches!(decision.presence, Presence::Out(OutReason::Down(_)));
         if decisions.iter().any(is_kept) && decisions.iter().any(is_down) {
             for decision in decisions.iter_mut().filter(|decision| is_kept(decision) || is_down(decision)) {
-                decision.reason += "; each director chooses which of the failed servers stay";
+                decision.add_reason("each director chooses which of the failed servers stay");
             }
         }
         decisions

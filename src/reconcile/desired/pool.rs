@@ -13,9 +13,7 @@ use crate::{
 /// Takes out all servers that get new connections: the service has lost its quorum, `how` says by what, and its sorry server is to answer instead.
 pub(super) fn give_way(how: &str, decisions: &mut [Decision]) {
     for decision in decisions.iter_mut().filter(|decision| takes_new(decision)) {
-        let out = OutReason::QuorumLost(how.to_owned());
-        decision.reason = out.to_string();
-        decision.presence = Presence::Out(out);
+        decision.take_out(OutReason::QuorumLost(how.to_owned()));
     }
 }
 
@@ -56,7 +54,7 @@ pub(super) fn keep_floor(
         decisions.iter_mut().filter_map(|decision| could(decision).map(|weight| (decision, weight))).collect();
     down.sort_by_key(|(decision, _)| (matches!(decision.presence, Presence::Out(_)), !in_kernel(server(decision))));
     for (decision, weight) in down.into_iter().take(missing) {
-        decision.reason += "; kept in, or too few servers of this pool would remain (`floor`)";
+        decision.add_reason("kept in, or too few servers of this pool would remain (`floor`)");
         decision.presence = Presence::Spared { weight };
     }
 }
@@ -85,6 +83,6 @@ pub(super) fn sorry_server<'a>(service: &'a Service, gives_way: bool, decisions:
     if !decisions.iter().all(takes_none) {
         return None;
     }
-    decisions.iter_mut().for_each(|decision| decision.reason += &format!("; the sorry server {} answers", server.address));
+    decisions.iter_mut().for_each(|decision| decision.add_reason(format_args!("the sorry server {} answers", server.address)));
     Some(server)
 }

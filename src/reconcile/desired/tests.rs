@@ -49,7 +49,7 @@ fn presence(desired: &Desired, server: &str) -> Presence {
 }
 
 fn reason(desired: &Desired, server: &str) -> String {
-    desired.decisions.iter().find(|decision| decision.target == target(server)).unwrap().reason.clone()
+    desired.decisions.iter().find(|decision| decision.target == target(server)).unwrap().reason.to_string()
 }
 
 fn with_state(inputs: ReconcileInputs, change: impl FnOnce(&mut ClusterState)) -> ReconcileInputs {
