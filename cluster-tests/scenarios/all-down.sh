@@ -1,16 +1,16 @@
 #!/bin/bash
-# As many servers as may be checked are down at once, and come back: how soon that is in the directors' kernels, and whether the cluster's leader stays.
-# lab: --cluster none --memory 3072 --timeout 1800 --rarely -- three observers ask sixteen thousand servers every half minute
+# As many servers as may be checked are down at once, and come back: how soon the verdicts are committed and in the directors' kernels, and whether the cluster's leader stays.
+# lab: --cluster none --memory 3072 --timeout 1800 --rarely -- three observers ask sixteen thousand servers every second
 . "$(dirname "$0")/lib.sh"
 
-# All are addresses of r1, behind it, which has no agent.
+# All are addresses of r1, behind it, which has no agent. They are in no director's network, so that none can ask for the way back of their answers.
 SERVICES=16 SERVERS=1024
 vips_alone >"$SCRATCH/none.toml"
 {
   cat "$SCRATCH/none.toml"
   for ((n = 0; n < SERVICES; n++)); do
-    printf '[[service]]\nname = "s%d"\nvip = "web"\nport = %d\nforward = "nat"\nsource_nat = true\n' $n $((1000 + n))
-    printf '[service.check]\ntype = "tcp"\ninterval = "30s"\n'
+    printf '[[service]]\nname = "s%d"\nvip = "web"\nport = %d\nforward = "nat"\n' $n $((1000 + n))
+    printf '[service.check]\ntype = "tcp"\ninterval = "1s"\nin_path = false\n'
     for ((m = 0; m < SERVERS; m++)); do
       printf '[[service.server]]\nname = "m%d"\naddress = "10.1.%d.%d"\nport = 80\nagentless = true\n' $m $((4 * n + m / 256)) $((m % 256))
     done
@@ -26,27 +26,32 @@ all_in() { [ "$(count "$1")" = $((SERVICES * SERVERS)) ]; }
 # One server of each service stays, so that a check that is wrong empties no pool.
 all_out() { [ "$(count "$1")" = $SERVICES ]; }
 leader() { status d1 .cluster.leader; }
-POLL=1 expect "both directors have all servers" wait_until 90 both all_in
+POLL=0.5 expect "both directors have all servers" wait_until 90 both all_in
 # Of what other observers find up d1 hears no more than that: a bit for each server.
 bits() { [ "$(on d1 lvs-agent status --service s0 --json | jq '[.services[0].servers[].votes[] | select(.state == "up" and .reason == "passed")] | length')" -gt $SERVERS ]; }
-POLL=1 expect "d1 has the votes of the others" wait_until 60 bits
+POLL=0.5 expect "d1 has the votes of the others" wait_until 60 bits
 led=$(leader)
-# last_ms TEXT: when an agent last said so.
-last_ms() { date -d "$(grep -hF "$1" "$LVS_LAB_LOG"/*.agent.log | cut -d ' ' -f 1 | sort | tail -n 1)" +%s%3N; }
-FINDING="finding on a real server changed"
-now_ms begun
-crash-web r1
-POLL=0.5 expect "all are out" wait_until 90 both all_out
-now_ms now
-# Each observer asks a server every 30 s; the first that finds it silent has the others ask at once.
-expect_le "down_ms" $((now - begun)) 35000
-expect_le "down.last_finding_to_last_verdict_ms" $(($(last_ms "verdict proposed") - $(last_ms "$FINDING"))) 5000
-now_ms begun
-start-web r1
-POLL=0.5 expect "all are back" wait_until 90 both all_in
-now_ms now
-# Each director goes by what it finds itself, too. It asks a server that was down again after one and a half intervals at most, and twice before it is up.
-expect_le "back_ms" $((now - begun)) 76000
-expect_le "back.last_finding_to_kernels_ms" $((now - $(last_ms "$FINDING"))) 5000
+# committed: for how many servers the leader has committed verdicts since `mark`, and when it did so last.
+committed() {
+  local log=$LVS_LAB_LOG/$led.agent.log
+  tail -n +$((${MARK[$log]} + 1)) "$log" | awk '/verdicts committed/ { at = $1; sub(/.*servers=/, ""); servers += $1 } END { print servers + 0, at }'
+}
+all_committed() { [ "$(committed | cut -d ' ' -f 1)" -ge $((SERVICES * SERVERS)) ]; }
+# changes NAME FAULT KERNELS: the fault changes the verdict on each server once, and all of that is committed and in both kernels within 5 s.
+changes() {
+  local begun now servers at
+  mark
+  now_ms begun
+  "$2" r1
+  POLL=0.25 expect "$1: both kernels have it" wait_until 15 both "$3"
+  now_ms now
+  POLL=0.25 wait_until 5 all_committed
+  read -r servers at < <(committed)
+  expect_eq "$1: verdicts that were committed" "$servers" $((SERVICES * SERVERS))
+  expect_le "$1.committed_ms" $(($(date -d "$at" +%s%3N) - begun)) 5000
+  expect_le "$1.in_kernels_ms" $((now - begun)) 5000
+}
+changes down crash-web all_out
+changes back start-web all_in
 expect_eq "the leader" "$(leader)" "$led"
 no_panic

@@ -5,21 +5,23 @@ use crate::{
     base::rest::rest,
     clock::{BootClock, Clock},
     gossip::ClusterView,
-    raft::RaftNode,
+    raft::{ProposeError, RaftNode},
     repeats::Repeats,
     rules::{ClusterState, Command, VerdictChange},
-    tasks::blocking,
+    tasks::{blocking, sleep_until_some},
     verdict::{self, Damping, Witnesses},
 };
 use std::{sync::Arc, time::Duration};
-use tokio::sync::watch;
+use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 /// How long one proposal may take. What did not get through is found again in the next look.
 const PROPOSAL: Duration = Duration::from_secs(1);
 /// Pause after a proposal that failed.
 const PAUSE: Duration = Duration::from_millis(200);
-/// Verdicts of one proposal that are logged one by one.
+/// Most changes in one proposal: an entry of the Raft log has a bound.
+const AT_ONCE: usize = 1000;
+/// Verdicts of one count that are logged one by one.
 const LOGGED: usize = 20;
 /// To count the votes on so many servers takes some milliseconds.
 const MANY_SERVERS: usize = 1000;
@@ -42,16 +44,10 @@ pub async fn run(
         let (loaded, heard) = (standing.borrow_and_update().loaded, view.borrow_and_update().clone());
         let leads = loaded && raft.is_leader_with_quorum();
         let due = if leads { edges(&observers, &current, &heard).await } else { Vec::new() };
-        let due = verdict::still_asked(due, &current, &state.borrow());
         let (due, again) = damping.admit(due, &current.verdicts, now);
         let due = verdict::dated(due, &current, BootClock.unix_now());
         if due.is_empty() {
-            let held_back = async {
-                match again {
-                    Some(at) => tokio::time::sleep(at - BootClock.now()).await,
-                    None => std::future::pending().await,
-                }
-            };
+            let held_back = sleep_until_some(again.map(|at| Instant::now() + (at - BootClock.now())));
             // Watches keep what they have not delivered, so all arms are cancel-safe.
             tokio::select! {
                 () = shutdown.cancelled() => return,
@@ -62,25 +58,8 @@ pub async fn run(
             }
             continue;
         }
-        for edge in due.iter().take(LOGGED) {
-            tracing::info!(service = %edge.target.service, server = %edge.target.server, to = ?edge.to, why = edge.why.text, "verdict proposed");
-        }
-        if due.len() > LOGGED {
-            tracing::info!(servers = due.len() - LOGGED, "verdicts on more real servers proposed");
-        }
-        let proposed = tokio::select! {
-            () = shutdown.cancelled() => return,
-            proposed = raft.propose(Command::Verdicts(due.clone()), PROPOSAL) => proposed,
-        };
-        // What is committed shows in the state a moment later; before that it would be proposed again.
-        let is_in = |state: &ClusterState, edge: &VerdictChange| {
-            state.verdicts.get(&edge.target).is_some_and(|(verdict, why)| *verdict == edge.to && *why == edge.why)
-        };
-        let stands = |state: &Arc<ClusterState>| due.iter().all(|edge| is_in(state, edge));
-        if proposed.is_ok() {
-            let _ = tokio::time::timeout(PAUSE, state.wait_for(stands)).await;
-        }
-        if let Err(error) = proposed {
+        let Some(committed) = shutdown.run_until_cancelled(commit(&raft, &due, &current)).await else { return };
+        if let Err(error) = committed {
             if let Some(times) = failing.due(&(), &error.to_string(), BootClock.now()) {
                 tracing::warn!(%error, times, "verdict not committed, looking again");
             }
@@ -89,9 +68,34 @@ pub async fn run(
                 () = tokio::time::sleep(PAUSE) => {}
             }
         }
-        // What changes meanwhile is in the next proposal.
+        // What changes meanwhile is in the next count.
         tokio::time::sleep(rest(current.verdicts.len())).await;
     }
+}
+
+/// Commits the changes that one count has found by the rules of `counted`, [`AT_ONCE`] in a proposal, for as long as this node leads with a quorum behind it.
+async fn commit(raft: &RaftNode, due: &[VerdictChange], counted: &ClusterState) -> Result<(), ProposeError> {
+    for edge in due.iter().take(LOGGED) {
+        tracing::info!(service = %edge.target.service, server = %edge.target.server, to = ?edge.to, why = edge.why.text, "verdict proposed");
+    }
+    if due.len() > LOGGED {
+        tracing::info!(servers = due.len() - LOGGED, "verdicts on more real servers proposed");
+    }
+    let mut state = raft.state();
+    for some in due.chunks(AT_ONCE).take_while(|_| raft.is_leader_with_quorum()) {
+        let some = verdict::still_asked(some.to_vec(), counted, &state.borrow());
+        if some.is_empty() {
+            continue;
+        }
+        raft.propose(Command::Verdicts(some.clone()), PROPOSAL).await?;
+        tracing::info!(servers = some.len(), "verdicts committed");
+        // What is committed shows in the state a moment later; before that it would be proposed again.
+        let is_in = |state: &ClusterState, edge: &VerdictChange| {
+            state.verdicts.get(&edge.target).is_some_and(|(verdict, why)| *verdict == edge.to && *why == edge.why)
+        };
+        let _ = tokio::time::timeout(PAUSE, state.wait_for(|state| some.iter().all(|edge| is_in(state, edge)))).await;
+    }
+    Ok(())
 }
 
 /// What a majority of the observers finds otherwise than `state` has it. Another thread counts the votes on many servers. Raft goes on meanwhile, so that the

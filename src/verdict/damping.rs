@@ -16,8 +16,6 @@ const WINDOW: Duration = Duration::from_secs(60);
 /// For how long a server must have been found up before it is taken in again, by how often its verdict has changed: going out is never held back, so that the number
 /// is odd. The third time it has come back once before, as a server may that is restarted twice.
 const STEADY: [(usize, Duration); 3] = [(7, WINDOW), (5, Duration::from_secs(30)), (3, Duration::from_secs(10))];
-/// Most changes in one proposal; the others follow in the next.
-const AT_ONCE: usize = 1000;
 /// The reason of a server that is out is looked at again after this time.
 const RELOOK: Duration = Duration::from_secs(5);
 
@@ -95,7 +93,6 @@ impl Damping {
                 admitted.push(VerdictChange { to: Verdict::Down, why, ..change });
             }
         }
-        admitted.truncate(AT_ONCE);
         (admitted, again)
     }
 }
@@ -157,19 +154,6 @@ mod tests {
             state.verdicts[&target].1.held_back
         });
         assert_eq!(told, [None, None, None, Some(Duration::from_secs(10))]);
-    }
-
-    #[test]
-    fn what_does_not_fit_into_one_proposal_follows_in_the_next() {
-        let (mut damping, now) = (Damping::default(), BootInstant::from_boot(Duration::from_secs(1000)));
-        let mut due: Vec<VerdictChange> =
-            (0..1001).map(|n| verdict_change("http", &format!("r{n}"), Verdict::Down, "votes")).collect();
-        let last = due[1000..].to_vec();
-        let (admitted, again) = damping.admit(due.clone(), &Shared::default(), now);
-        assert_eq!((admitted.len(), again), (1000, None));
-        due.retain(|change| !admitted.contains(change));
-        assert_eq!(due, last);
-        assert_eq!(damping.admit(due, &Shared::default(), now), (last, None));
     }
 
     #[test]
