@@ -9,6 +9,7 @@ use crate::{
     model::{
         CheckKind, ProbeSource,
         check::{
+            http::HttpRequest,
             protocol::{AppProtocol, ProtocolCheck},
             steps::{Step, StepsCheck, Transport},
             tls::TlsCheck,
@@ -53,6 +54,13 @@ async fn plays(turns: &'static [Turn]) -> (SocketAddr, JoinHandle<()>) {
         let _ = stream.read_to_end(&mut Vec::new()).await;
     })
     .await
+}
+
+/// Says one byte after the other, for as long as the client is there.
+async fn drip(mut stream: TcpStream) {
+    while stream.write_all(b"2").await.is_ok() {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
 }
 
 fn protocol(protocol: AppProtocol) -> CheckKind {
@@ -183,11 +191,6 @@ async fn a_server_that_refuses_is_down_at_once_and_says_why() {
 
 #[tokio::test]
 async fn hostile_answers_end_at_the_timeout_or_the_bound() {
-    let drip = |mut stream: TcpStream| async move {
-        while stream.write_all(b"2").await.is_ok() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
     let (address, _server) = serve(drip).await;
     let answer = ask(address, steps(vec![expect("^220 ")]), 200).await;
     assert!(
@@ -328,5 +331,45 @@ async fn starttls_goes_on_by_tls_with_the_certificate_that_is_wanted() {
         let kind = CheckKind::Protocol(ProtocolCheck { tls, starttls: true, ..ProtocolCheck::of(AppProtocol::Smtp) });
         let (grade, what) = result(address, kind).await;
         assert!(grade == expected.0 && what.starts_with(expected.1), "{what}, not {}", expected.1);
+    }
+}
+
+#[tokio::test]
+async fn steps_by_tcp_speak_tls_from_the_start_or_from_their_step_on() {
+    let certificate = Certificate::new();
+    let with_tls = |steps| CheckKind::Steps(StepsCheck { transport: Transport::Tcp, tls: Some(TlsCheck::default()), steps });
+    let secret = || vec![Step::Send(b"ping".to_vec()), expect("^pong")];
+    let upgraded = [vec![expect("^go"), Step::StartTls], secret()].concat();
+    for (plain, steps) in [(&b""[..], secret()), (b"go", upgraded)] {
+        let acceptor = certificate.acceptor.clone();
+        let (address, server) = serve(move |mut stream| async move {
+            play(&mut stream, &[(b"", plain)]).await;
+            play(&mut acceptor.accept(stream).await.unwrap(), &[(b"ping", b"pong")]).await;
+        })
+        .await;
+        assert_eq!(result(address, with_tls(steps)).await, (Passed, "answered as expected".to_owned()));
+        server.await.unwrap();
+    }
+    // The head of a record of 16 kB, and then its bytes one by one.
+    let (address, _server) = serve(|mut stream| async move {
+        play(&mut stream, &[(b"", b"\x16\x03\x03\x40\x00")]).await;
+        drip(stream).await;
+    })
+    .await;
+    let answer = ask(address, with_tls(Vec::new()), 200).await;
+    assert_eq!((answer.grade, &*answer.what), (Failed, "timeout after 200 ms in TLS handshake"));
+}
+
+#[tokio::test]
+async fn an_http_answer_that_comes_drip_by_drip_ends_at_the_timeout() {
+    let head = b"HTTP/1.1 200 OK\r\nContent-Length: 60000\r\n\r\n";
+    for (begun, step) in [(&b"HTTP/1.1 200 OK\r\nX: "[..], "request"), (head, "response")] {
+        let (address, _server) = serve(move |mut stream| async move {
+            play(&mut stream, &[(b"GET", begun)]).await;
+            drip(stream).await;
+        })
+        .await;
+        let answer = ask(address, CheckKind::Http(HttpRequest::get("/").into()), 200).await;
+        assert_eq!((answer.grade, answer.what), (Failed, format!("timeout after 200 ms in {step}")));
     }
 }

@@ -22,7 +22,11 @@ use hyper::{
     service::service_fn,
 };
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use std::{convert::Infallible, net::SocketAddr};
+use std::{
+    convert::Infallible,
+    io::{Read, repeat},
+    net::SocketAddr,
+};
 use tokio::net::TcpListener;
 
 const PAGE: &str = "HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nall is up\n";
@@ -56,6 +60,16 @@ async fn a_body_is_searched_and_summed() {
         let (address, _server) = serve(PAGE, true).await;
         assert_eq!(result(address, CheckKind::Http(request.into())).await, (expected.0, expected.1.to_owned()));
     }
+}
+
+#[tokio::test]
+async fn a_compressed_bomb_is_not_unpacked() {
+    let bomb = zstd::encode_all(repeat(b'x').take(64 << 20), 1).unwrap();
+    let head = format!("HTTP/1.1 200 OK\r\nContent-Encoding: zstd\r\nContent-Length: {}\r\n\r\n", bomb.len());
+    let (address, server) = serve([head.as_bytes(), &bomb].concat(), true).await;
+    let request = HttpRequest { body: Some("x{100}".to_owned()), ..HttpRequest::get("/") };
+    assert_eq!(result(address, CheckKind::Http(request.into())).await, (Failed, "the body does not have \"x{100}\"".to_owned()));
+    assert!(!server.await.unwrap().contains("accept-encoding"), "the check asks for nothing compressed");
 }
 
 #[tokio::test]
