@@ -1,5 +1,5 @@
 #!/bin/bash
-# A server is drained while clients have a thousand connections open: none of them fails, and the drain ends when they do. Then one that a client asks by UDP.
+# A server is drained while clients have a thousand connections to it: none of them fails, and the drain ends when they do. Then one that a client asks by UDP.
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/spread.sh"
 
@@ -26,11 +26,16 @@ for (1 .. $rounds) {
 print "failed=$failed\n";
 PERL
 COUNT=1000
+# All go to r1: the others get none meanwhile.
+for server in r2 r3; do said on d1 lvs-agent drain $server; done
+alone() { not sends_to "$1" r2 && not sends_to "$1" r3; }
+expect "r1 alone gets connections" wait_until 5 both alone
 start hold on c bash -c "ulimit -n 4096 && exec perl '$SCRATCH/client' $VIP $COUNT 15"
 is_open() { grep -qx open "$SCRATCH/hold"; }
 expect "the client has its connections" wait_until 30 is_open
 connections() { on "$(holder)" ipvsadm -Ln | awk '$1 == "->" && $2 == "10.0.0.21:80" { print $5 }'; }
-expect_ge "connections of r1" "$(connections)" $((COUNT / 4))
+expect_ge "connections of r1" "$(connections)" $COUNT
+for server in r2 r3; do said on d1 lvs-agent undrain $server; done
 start drain on d1 lvs-agent drain r1 --wait --timeout 60s
 sleep 5
 expect "the drain waits for them" kill -0 "${PIDS[drain]}"

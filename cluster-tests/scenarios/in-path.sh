@@ -1,5 +1,5 @@
 #!/bin/bash
-# A server without an agent whose VIP is missing, or whose firewall drops packets for it, is out within 1.5 s though its own address answers; `explain` says why, the others stay in, and it comes back. So it is of a service by UDP, of a VIP of IPv6, and behind tunnels by IPIP and GUE. One whose translated answers do not come back stays in, and `status` names it.
+# A server without an agent whose VIP is missing, or whose firewall drops packets for it, is out within 1.5 s though its own address answers; `explain` says why, the others stay in, and it comes back. So it is of a service by UDP, of a VIP of IPv6, and behind tunnels by IPIP, GRE and GUE. One whose translated answers do not come back stays in, and `status` names it.
 # lab: --gate --cluster none -- servers lose the VIP or close its port in one way after the other
 . "$(dirname "$0")/lib.sh"
 
@@ -20,11 +20,11 @@ rules http 'forward = "dr"' >"$SCRATCH/dr.toml"
   service dns 10.0.0.2 "forward = \"dr\"\nprotocol = \"udp\"\naddresses = [\"$VIP\"]"
   service six 2001:db8::2 "forward = \"dr\"\naddresses = [\"$V6\"]"
 } >"$SCRATCH/others.toml"
-rules tunnels 'forward = "tun"' | sed '/^name = "r1"/a tunnel = "gue"' >"$SCRATCH/tun.toml"
+rules tunnels 'forward = "tun"' | sed -e '/^name = "r1"/a tunnel = "gue"' -e '/^name = "r2"/a tunnel = "gre"' >"$SCRATCH/tun.toml"
 rules http 'forward = "dr"' 'in_path = false' >"$SCRATCH/off.toml"
 lvs-agent realserver-script --os linux --vip "$VIP,$V6" >"$SCRATCH/dr"
-for tunnel in ipip gue; do lvs-agent realserver-script --os linux --vip "$VIP" --forward tun --tunnel $tunnel >"$SCRATCH/$tunnel"; done
-declare -A TUNNEL=([r1]=gue [r2]=ipip [r3]=ipip)
+for tunnel in ipip gre gue; do lvs-agent realserver-script --os linux --vip "$VIP" --forward tun --tunnel $tunnel >"$SCRATCH/$tunnel"; done
+declare -A TUNNEL=([r1]=gue [r2]=gre [r3]=ipip)
 # The lab's hosts share /run, and each machine has its own.
 real() {
   sed "s|^KEPT=[^ ]*|KEPT=$SCRATCH/kept.$1|" "$SCRATCH/$2" >"$SCRATCH/$2.$1"
@@ -78,6 +78,8 @@ sleep 2
 expect "by tunnels all are in" all_in
 found "no VIP behind an IPIP tunnel" r3 lacks_vip has_vip "no answer for $VIP:80 through its IPIP tunnel"
 found "no VIP behind a GUE tunnel" r1 lacks_vip has_vip "no answer for $VIP:80 through its GUE tunnel"
+PLACE=("$VIP/32" dev gre0)
+found "no VIP behind a GRE tunnel" r2 lacks_vip has_vip "no answer for $VIP:80 through its GRE tunnel"
 
 # Nobody can tell whether clients are where translated answers do not arrive: people are told.
 rules http 'forward = "nat"' >"$SCRATCH/nat.toml"
@@ -92,7 +94,7 @@ real r3 nat start
 expect "nat: it has a way back, and is not named any more" wait_until 5 not names_r3
 
 down=$(on d1 lvs-agent events --json --kind server-down | jq -r .subject | tr '\n' ' ')
-expect_eq "those that were ever out" "$down" "http/r1 http/r2 dns/r1 six/r2 tunnels/r3 tunnels/r1 "
+expect_eq "those that were ever out" "$down" "http/r1 http/r2 dns/r1 six/r2 tunnels/r3 tunnels/r1 tunnels/r2 "
 
 # Who wants it otherwise says so.
 said on d1 lvs-agent apply "$SCRATCH/off.toml"
