@@ -44,6 +44,8 @@ pub(super) fn config(settings: &GossipSettings) -> ChitchatConfig {
         ),
         marked_for_deletion_grace_period: TOMBSTONE_KEPT,
         catchup_callback: None,
-        extra_liveness_predicate: None,
+        // This chooses the nodes whose states chitchat copies to its watcher of live nodes, at each change, deleted keys included. Nobody reads that copy: the
+        // watcher only wakes the task.
+        extra_liveness_predicate: Some(Box::new(|_| false)),
     }
 }
