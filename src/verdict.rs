@@ -24,6 +24,7 @@ use crate::{
     model::{NodeName, Weight},
     rules::{Target, Verdict},
 };
+use arcstr::ArcStr;
 use serde::{Deserialize, Serialize};
 use std::{borrow::Cow, collections::BTreeMap};
 
@@ -50,7 +51,7 @@ pub struct Observation {
     /// The finding.
     pub seen: Finding,
     /// The result of the last probe: `200 in 1 ms`, `connection refused`.
-    pub reason: String,
+    pub reason: ArcStr,
     /// The weight that the server is to have, if the last probe that passed has told one; `None`: that of the rules.
     pub weight: Option<Weight>,
     /// When `seen` last changed, in Unix milliseconds of the observer; a label for people. 0: that was not told.
@@ -80,8 +81,7 @@ impl<'a> ObserverReport<'a> {
             return (said.fingerprint == asked).then_some(Cow::Borrowed(said));
         }
         let (numbering, found_up) = self.found_up?;
-        let up =
-            || Observation { seen: Finding::Up, reason: PASSED.to_owned(), weight: None, since_unix_ms: 0, fingerprint: asked };
+        let up = || Observation { seen: Finding::Up, reason: PASSED.into(), weight: None, since_unix_ms: 0, fingerprint: asked };
         found_up.has(numbering?, target, asked).then(|| Cow::Owned(up()))
     }
 

@@ -1,5 +1,5 @@
 #!/bin/bash
-# What checks of 200 agentless servers cost a director in processor time and memory, with the question for the VIP and without, beside keepalived, which checks the same servers at the same time. With --long 5,000 servers.
+# What checks of 200 agentless servers cost a director in processor time and memory, with the question for the VIP and then without, beside keepalived, which checks the same servers at the same time. With --long 5,000 servers.
 # lab: --rarely --as-packaged --time real --cluster none --real-servers 4 --timeout 900 -- processor time is measured three times, and memory after a minute each
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/many-servers.sh"
@@ -68,8 +68,11 @@ beside_keepalived() {
 # What the agent does besides checks, such as holding the VIP and watching the kernel's tables, is no cost of a probe.
 measure unchecked 10
 AT_REST_US=$OUR_US
-beside_keepalived without_in_path 'in_path = false'
 # As it comes the agent also asks for the VIP, which keepalived does not.
 beside_keepalived default
 expect_ge default.questions_for_the_vip "$QUESTIONS" $((OUR_PROBES * 9 / 10))
+# All checks change, those of keepalived too: what both need for that is not all given back.
+sed -i 's/connect_timeout 1/connect_timeout 2/' "$SCRATCH/keepalived.conf"
+kill -HUP "$parent"
+beside_keepalived changed_to_no_in_path 'in_path = false'
 expect "nobody panicked" no_panic

@@ -132,7 +132,7 @@ mod tests {
             service(&mut state.rules).servers = servers.map(|server| (server.name.clone(), server)).collect();
             let http = &state.rules.services[&name::<ServiceName>("http")];
             let fingerprint = asked_if_checked(http, &http.servers[&name::<ServerName>("s0")]);
-            let down = Observation { seen: Finding::Down, reason: String::new(), weight: None, since_unix_ms: 0, fingerprint };
+            let down = Observation { seen: Finding::Down, reason: "".into(), weight: None, since_unix_ms: 0, fingerprint };
             let found = BTreeMap::from([(target("http", "s0"), down)]);
             let says = |node: &NodeName| {
                 (node.clone(), NodeView { live: true, observations: found.clone().into(), ..NodeView::default() })

@@ -212,8 +212,7 @@ fn word() -> Vec<u8> {
             signs: [Fingerprint([1; 32])].into(),
         },
     };
-    let seen =
-        Observation { seen: Finding::Up, reason: "200 OK".to_owned(), weight: None, since_unix_ms: 1 << 40, fingerprint: 7 };
+    let seen = Observation { seen: Finding::Up, reason: "200 OK".into(), weight: None, since_unix_ms: 1 << 40, fingerprint: 7 };
     let word = NodeState {
         facts,
         observations: BTreeMap::from([(sample::target(), seen)]),

@@ -162,7 +162,7 @@ fn read_observation(text: &str) -> Option<Observation> {
     };
     let fingerprint = u32::from_str_radix(words.next()?, 16).ok()?;
     let since_unix_ms = words.next()?.parse().ok()?;
-    Some(Observation { seen, reason: one_line(words.next()?), weight, since_unix_ms, fingerprint })
+    Some(Observation { seen, reason: one_line(words.next()?).into(), weight, since_unix_ms, fingerprint })
 }
 
 fn place_text(state: &Result<(), String>) -> String {
@@ -286,7 +286,7 @@ mod tests {
                 neighbours: NeighbourReport::default(),
                 facts: facts(),
                 observations: observations.into_iter().map(|(on, (i, reason, weight, since_unix_ms, fingerprint))| {
-                    (target(on), Observation { seen: seen[i as usize], reason, weight: weight.map(Weight), since_unix_ms, fingerprint })
+                    (target(on), Observation { seen: seen[i as usize], reason: reason.into(), weight: weight.map(Weight), since_unix_ms, fingerprint })
                 }).collect(),
                 in_place: places.into_iter().map(|(vip, why)| (vip.parse().unwrap(), why.map_or(Ok(()), Err))).collect(),
                 holding: held.into_iter().map(|(vip, held)| (vip.parse().unwrap(), holding(held))).collect(),
@@ -388,7 +388,13 @@ mod tests {
     #[test]
     fn a_reason_is_one_short_line_whatever_a_server_says() {
         let reason = format!("status \u{1b}[2J\n{}", "x".repeat(3000));
-        let text = observation_text(&Observation { seen: Finding::Down, reason, weight: None, since_unix_ms: 5, fingerprint: 6 });
+        let text = observation_text(&Observation {
+            seen: Finding::Down,
+            reason: reason.into(),
+            weight: None,
+            since_unix_ms: 5,
+            fingerprint: 6,
+        });
         let read = read_observation(&text).unwrap();
         assert!(read.reason.starts_with("status  [2J xxx") && read.reason.chars().count() == MAX_REASON_CHARS);
     }

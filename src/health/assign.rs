@@ -236,7 +236,7 @@ mod tests {
         let mine = assignments(&me, &state, &observers_of_targets(&state, &everybody(&state)));
         let fingerprint = mine[&target("r1")].fingerprint;
         let alarms = |who: &NodeName, live, seen, fingerprint| {
-            let observation = Observation { seen, reason: String::new(), weight: None, since_unix_ms: 7, fingerprint };
+            let observation = Observation { seen, reason: "".into(), weight: None, since_unix_ms: 7, fingerprint };
             let observations = [(target("r1"), observation)].into();
             let heard = [(who, ObserverReport { live, observations: &observations, found_up: None })].into();
             peer_alarms(&me, &heard, &mine).into_values().flatten().count()

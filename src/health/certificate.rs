@@ -35,14 +35,14 @@ mod tests {
     fn what_is_noted_is_found_in_an_observation() {
         let observed = |what: String| {
             let answer = ProbeResult { grade: Grade::Passed, what, weight: None, took: Duration::from_millis(3) };
-            Observation { seen: Finding::Up, reason: answer.reason(), weight: None, since_unix_ms: 0, fingerprint: 0 }
+            Observation { seen: Finding::Up, reason: answer.reason().into(), weight: None, since_unix_ms: 0, fingerprint: 0 }
         };
         let found = |days| noted(&observed(format!("200; {}", note(days)))).map(str::to_owned);
         assert_eq!(found(Some(12)).as_deref(), Some("ends in 12 days"));
         assert_eq!(found(None).as_deref(), Some("has expired or is not valid yet"));
         assert_eq!(noted(&observed("200".to_owned())), None);
         let mut several = observed(format!("200; {}", note(Some(12))));
-        several.reason += "; check 2 (tcp): connected in 1 ms";
+        several.reason = arcstr::format!("{}; check 2 (tcp): connected in 1 ms", several.reason);
         assert_eq!(noted(&several), Some("ends in 12 days"));
     }
 }

@@ -45,7 +45,7 @@ fn ballot() -> Ballot<'static> {
 }
 
 fn observation(seen: Finding) -> Cow<'static, Observation> {
-    Cow::Owned(Observation { seen, reason: String::new(), weight: None, since_unix_ms: 0, fingerprint: 0 })
+    Cow::Owned(Observation { seen, reason: "".into(), weight: None, since_unix_ms: 0, fingerprint: 0 })
 }
 
 fn is_set(bits: u64, turn: usize) -> bool {

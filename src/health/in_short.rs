@@ -42,7 +42,7 @@ mod tests {
     fn found(state: &ClusterState, server: &str, seen: Finding) -> (Target, Observation) {
         let (target, service) = (target("http", server), &state.rules.services[&name("http")]);
         let fingerprint = asked_if_checked(service, &service.servers[&name(server)]);
-        (target, Observation { seen, reason: "200 in 1 ms".to_owned(), weight: None, since_unix_ms: 7, fingerprint })
+        (target, Observation { seen, reason: "200 in 1 ms".into(), weight: None, since_unix_ms: 7, fingerprint })
     }
 
     /// These nodes observe r1, and nobody observes r2.
@@ -78,9 +78,17 @@ mod tests {
         }
         assert_eq!(in_words((target.clone(), Observation { weight: Some(Weight(0)), ..up.clone() })), 1);
         let reason = format!("200; {} in 3 ms", note(Some(12)));
-        assert_eq!(in_words((target.clone(), Observation { reason, ..up.clone() })), 1, "its certificate ends soon");
+        assert_eq!(
+            in_words((target.clone(), Observation { reason: reason.into(), ..up.clone() })),
+            1,
+            "its certificate ends soon"
+        );
         let reason = format!("{NO_WAY_BACK}; 200 in 3 ms");
-        assert_eq!(in_words((target.clone(), Observation { reason, ..up.clone() })), 1, "its answers do not come back");
+        assert_eq!(
+            in_words((target.clone(), Observation { reason: reason.into(), ..up.clone() })),
+            1,
+            "its answers do not come back"
+        );
         assert_eq!(in_short([(target, up)], &Numbering::default()).0.len(), 1, "no numbering is known yet");
     }
 

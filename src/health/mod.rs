@@ -2,6 +2,7 @@
 
 pub mod assign;
 pub mod certificate;
+mod deadlines;
 #[cfg(test)]
 mod histories;
 pub mod hysteresis;
@@ -17,6 +18,7 @@ pub mod own_processes_task;
 pub mod own_services;
 pub mod own_services_task;
 pub mod own_vote;
+mod reasons;
 pub mod recipes;
 pub mod schedule;
 pub mod script;

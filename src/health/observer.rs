@@ -246,7 +246,7 @@ impl Observer {
             (Grade::Failed | Grade::NotAsked | Grade::Unable, Some(told)) => told.weight,
         };
         self.told = Some(Told { seen, weight, since_unix_ms, what });
-        Some(Observation { seen, reason: answer.reason(), weight, since_unix_ms, fingerprint })
+        Some(Observation { seen, reason: answer.reason().into(), weight, since_unix_ms, fingerprint })
     }
 }
 

@@ -110,7 +110,7 @@ pub fn words(
         let stands = former.get(target).filter(|word| word.reason == reason && word.fingerprint == server.fingerprint);
         let now = unix_ms(unix);
         let since_unix_ms = stands.map_or(now, |word| word.since_unix_ms);
-        (target.clone(), Observation { seen, reason, weight, since_unix_ms, fingerprint: server.fingerprint })
+        (target.clone(), Observation { seen, reason: reason.into(), weight, since_unix_ms, fingerprint: server.fingerprint })
     };
     ordered.map(word).collect()
 }
@@ -142,7 +142,7 @@ mod tests {
             let orders = files.iter().map(|(file, text)| (directory.join(file), text.parse())).collect();
             let words = words(&own_servers(state, own), &orders, directory, &BTreeMap::new(), Duration::from_secs(1));
             let word = words.get(&target("http", "r1"));
-            word.map(|word| (word.seen, word.weight.map(|weight| weight.0), word.reason.clone()))
+            word.map(|word| (word.seen, word.weight.map(|weight| weight.0), word.reason.to_string()))
         };
         let said = |seen, weight, reason: &str| Some((seen, weight, reason.to_owned()));
         assert_eq!(says(&state, &[]), None);

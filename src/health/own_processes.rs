@@ -58,7 +58,10 @@ pub fn words(
         let stands = former.get(target).filter(|word| word.seen == seen && word.fingerprint == own.fingerprint);
         let now = unix_ms(unix);
         let since_unix_ms = stands.map_or(now, |word| word.since_unix_ms);
-        Some((target.clone(), Observation { seen, reason, weight: None, since_unix_ms, fingerprint: own.fingerprint }))
+        Some((
+            target.clone(),
+            Observation { seen, reason: reason.into(), weight: None, since_unix_ms, fingerprint: own.fingerprint },
+        ))
     };
     services.iter().filter_map(word).collect()
 }
@@ -85,7 +88,7 @@ mod tests {
         let mut says = |second, state: Option<ProcessState>| {
             let states = state.into_iter().map(|state| (nginx.clone(), state)).collect();
             said = words(&services, &states, &said, Duration::from_secs(second));
-            said.values().map(|word| (word.seen, word.reason.clone(), word.since_unix_ms)).next()
+            said.values().map(|word| (word.seen, word.reason.to_string(), word.since_unix_ms)).next()
         };
         let gone = || Some(ProcessState::Missing("no process is called nginx".to_owned()));
         assert_eq!(says(1, None), None, "nobody has looked yet");
@@ -109,7 +112,7 @@ mod tests {
             let known = [(nginx.clone(), Some(ProcessState::Runs(7))), (php.clone(), of_php)];
             let states = known.into_iter().filter_map(|(process, state)| Some((process, state?))).collect();
             let words = words(&services, &states, &BTreeMap::new(), Duration::ZERO);
-            words.into_values().map(|word| (word.seen, word.reason)).next()
+            words.into_values().map(|word| (word.seen, word.reason.to_string())).next()
         };
         assert_eq!(says(None), None);
         assert_eq!(says(Some(false)), Some((Finding::Down, "gone".to_owned())));

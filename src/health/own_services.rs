@@ -41,7 +41,7 @@ impl OwnWords {
                 Some(found) if ordered.seen == Finding::Down => *found = ordered.clone(),
                 Some(found) => {
                     found.weight = ordered.weight;
-                    found.reason += &format!("; {}", ordered.reason);
+                    found.reason = arcstr::format!("{}; {}", found.reason, ordered.reason);
                 }
             }
         }
@@ -136,7 +136,7 @@ impl OwnSockets {
                 (Some(false), Some(SocketState::Listening)) => {
                     let word = Observation {
                         seen: Finding::Down,
-                        reason: format!("no process listens at {} any more", service.places[0]),
+                        reason: format!("no process listens at {} any more", service.places[0]).into(),
                         weight: None,
                         since_unix_ms: unix_ms(now.unix),
                         fingerprint: service.fingerprint,
@@ -200,7 +200,7 @@ mod tests {
     fn an_order_adds_to_what_is_found_and_never_speaks_for_a_server_that_is_down() {
         let word = |seen, weight: Option<u16>, reason: &str| {
             let weight = weight.map(crate::model::Weight);
-            let observation = Observation { seen, reason: reason.to_owned(), weight, since_unix_ms: 0, fingerprint: 0 };
+            let observation = Observation { seen, reason: reason.into(), weight, since_unix_ms: 0, fingerprint: 0 };
             Arc::new(BTreeMap::from([(target("web", "r1"), observation)]))
         };
         let (up, down, drained) = (

@@ -124,7 +124,7 @@ impl OwnVote {
             let lost = self.lost.filter(|_| self.lasting.get(target).is_none_or(|(_, is_vote)| !is_vote));
             let told = match no_route.or(lost).filter(|_| found.seen == Finding::Down) {
                 Some((seen, why, since_unix_ms)) => {
-                    Observation { seen, reason: why.to_owned(), weight: None, since_unix_ms, fingerprint: found.fingerprint }
+                    Observation { seen, reason: why.into(), weight: None, since_unix_ms, fingerprint: found.fingerprint }
                 }
                 None => found.clone(),
             };
@@ -175,7 +175,7 @@ mod tests {
                 _ => Finding::Unable,
             };
             let target = Target { service: "web".parse().unwrap(), server: format!("r{number:02}").parse().unwrap() };
-            (target, Observation { seen, reason: "refused".to_owned(), weight: None, since_unix_ms: 7, fingerprint: 1 })
+            (target, Observation { seen, reason: "refused".into(), weight: None, since_unix_ms: 7, fingerprint: 1 })
         };
         letters.chars().enumerate().map(of).collect()
     }
@@ -282,7 +282,7 @@ mod tests {
     fn the_others_are_told_why_and_since_when_and_who_cannot_ask_keeps_its_reason() {
         let own = found("--x+");
         let vote = OwnVote { lost: Some((Finding::Unable, ALONE, 12)), ..OwnVote::default() };
-        let told: Vec<_> = vote.told(&own).map(|(_, told)| (told.seen, told.reason, told.since_unix_ms)).collect();
+        let told: Vec<_> = vote.told(&own).map(|(_, told)| (told.seen, told.reason.to_string(), told.since_unix_ms)).collect();
         let without = |reason: &str, since| (Finding::Unable, reason.to_owned(), since);
         let up = (Finding::Up, "refused".to_owned(), 7);
         assert_eq!(told, [without(ALONE, 12), without(ALONE, 12), without("refused", 7), up]);
@@ -295,15 +295,15 @@ mod tests {
     #[test]
     fn who_has_no_route_to_a_server_cannot_ask_it_and_votes_on_the_others() {
         let mut own = found("--?");
-        own.values_mut().skip(1).for_each(|found| found.reason = format!("/ready: {NO_ROUTE}"));
+        own.values_mut().skip(1).for_each(|found| found.reason = format!("/ready: {NO_ROUTE}").into());
         let vote = OwnVote::default();
-        let told: Vec<_> = vote.told(&own).map(|(_, told)| (told.seen, told.reason, told.since_unix_ms)).collect();
+        let told: Vec<_> = vote.told(&own).map(|(_, told)| (told.seen, told.reason.to_string(), told.since_unix_ms)).collect();
         let suspected = (Finding::Suspect, format!("/ready: {NO_ROUTE}"), 7);
         assert_eq!(told, [(Finding::Down, "refused".to_owned(), 7), (Finding::Unable, NO_ROUTE.to_owned(), 7), suspected]);
         let late = OwnVote { lost: Some((Finding::Late, LATE, 12)), ..OwnVote::default() };
         let told: Vec<_> = late.told(&own).map(|(_, told)| told.seen).collect();
         assert_eq!(told, [Finding::Late, Finding::Unable, Finding::Suspect], "it could not ask either if it did not run late");
-        own.values_mut().for_each(|found| found.reason = format!("check 1 (tcp): refused; check 2 (http): {NO_ROUTE}"));
+        own.values_mut().for_each(|found| found.reason = format!("check 1 (tcp): refused; check 2 (http): {NO_ROUTE}").into());
         assert!(vote.told(&own).eq(own.clone()), "by one of its checks it is really down");
     }
 }

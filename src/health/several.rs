@@ -59,7 +59,7 @@ fn together(assignment: &Assignment, found: &[Option<&Observation>]) -> Option<O
     let since_unix_ms = if seen == Finding::Up { since.max() } else { since.min() };
     let told: Vec<Weight> = known().filter_map(|(_, found)| found.weight).collect();
     let weight = (!told.is_empty()).then(|| sum(assignment.weight, &told));
-    Some(Observation { seen, reason, weight, since_unix_ms: since_unix_ms?, fingerprint: assignment.fingerprint })
+    Some(Observation { seen, reason: reason.into(), weight, since_unix_ms: since_unix_ms?, fingerprint: assignment.fingerprint })
 }
 
 /// Each check moves the weight by as much as it tells more or less than the rules have, as keepalived has it (`misc_dynamic` in keepalived.conf(5)).
@@ -90,7 +90,7 @@ mod tests {
     }
 
     fn found(seen: Finding, weight: Option<u16>, since_unix_ms: u64) -> Observation {
-        Observation { seen, reason: format!("{seen:?}"), weight: weight.map(Weight), since_unix_ms, fingerprint: 9 }
+        Observation { seen, reason: format!("{seen:?}").into(), weight: weight.map(Weight), since_unix_ms, fingerprint: 9 }
     }
 
     #[test]
@@ -110,7 +110,7 @@ mod tests {
             let (first, second) = (first.map(|seen| found(seen, None, 4)), second.map(|seen| found(seen, None, 5)));
             let told = together(&assignment(), &[first.as_ref(), second.as_ref()]);
             assert!(told.iter().all(|told| told.fingerprint == 1 && told.weight.is_none()));
-            let told = told.map(|told| (told.seen, told.reason, told.since_unix_ms));
+            let told = told.map(|told| (told.seen, told.reason.to_string(), told.since_unix_ms));
             assert_eq!(told, expected.map(|(seen, reason, since)| (seen, reason.to_owned(), since)));
         }
     }

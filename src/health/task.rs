@@ -3,6 +3,7 @@
 use super::{
     Assignment, HealthInputs,
     assign::TargetCheck,
+    deadlines::Deadlines,
     hysteresis::Grade,
     in_path::ServerInPath,
     io::{
@@ -12,6 +13,7 @@ use super::{
     },
     lateness::Lateness,
     observer::{Observer, ObserverEffect, ObserverEvent, ProbeResult},
+    reasons::Reasons,
     several::FoundByCheck,
     sharing::ProbeSharers,
 };
@@ -24,7 +26,7 @@ use crate::{
     verdict::{Finding, Observation},
 };
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
     path::PathBuf,
     pin::pin,
     sync::Arc,
@@ -58,7 +60,7 @@ pub async fn run<P: Prober>(
     let mut timer = pin!(sleep(Duration::ZERO));
     let mut set_for = None;
     loop {
-        let next = health.due.first().map(|(at, _)| *at).into_iter().chain(health.tells_at).min();
+        let next = health.due.next().into_iter().chain(health.tells_at).min();
         // Most answers leave the next deadline as it is.
         if let Some(at) = next.filter(|_| next != set_for) {
             timer.as_mut().reset(Instant::now() + (at - health.now.boot));
@@ -114,12 +116,12 @@ struct Health<P> {
     sharers: ProbeSharers,
     /// The probes to start.
     wanted: BTreeMap<TargetCheck, WantedProbe>,
-    /// The observers' deadlines, the next one first.
-    due: BTreeSet<(BootInstant, TargetCheck)>,
+    due: Deadlines,
     probes: ProbeQueue<P>,
     /// The files that checks of this node read.
     files: FileWatch,
     by_check: FoundByCheck,
+    reasons: Reasons,
     /// Those that were told last are the same until one changes.
     observations: Arc<BTreeMap<Target, Observation>>,
     /// So many were told last.
@@ -144,10 +146,11 @@ impl<P: Prober> Health<P> {
             watched: BTreeMap::new(),
             sharers: ProbeSharers::default(),
             wanted: BTreeMap::new(),
-            due: BTreeSet::new(),
+            due: Deadlines::default(),
             probes: ProbeQueue::new(prober),
             files: FileWatch::default(),
             by_check: FoundByCheck::default(),
+            reasons: Reasons::default(),
             observations: Arc::default(),
             filled: 0,
             tells_at: None,
@@ -198,7 +201,12 @@ impl<P: Prober> Health<P> {
             self.by_check.told(target, assignment).into_iter().for_each(|told| self.tell(target, told));
         }
         fill(&mut self.watched);
+        self.list_deadlines();
         self.sharers = ProbeSharers::among(self.watched.iter().map(|(asked, watched)| (asked, &**watched.observer.assignment())));
+    }
+
+    fn list_deadlines(&mut self) {
+        self.due = Deadlines::of(self.watched.iter().filter_map(|(asked, it)| Some((it.observer.deadline()?, asked.clone()))));
     }
 
     fn watch_files(&mut self) {
@@ -214,9 +222,7 @@ impl<P: Prober> Health<P> {
     }
 
     fn stop(&mut self, asked: &TargetCheck) {
-        if let Some(Watched { observer, .. }) = self.watched.remove(asked) {
-            observer.deadline().map(|deadline| self.due.remove(&(deadline, asked.clone())));
-        }
+        self.watched.remove(asked);
         self.by_check.forget(asked);
         if self.observations.contains_key(&asked.target) {
             Arc::make_mut(&mut self.observations).remove(&asked.target);
@@ -225,27 +231,12 @@ impl<P: Prober> Health<P> {
     }
 
     fn assign(&mut self, asked: TargetCheck, assignment: Shared<Assignment>) {
-        let now = self.now;
-        if self.watched.contains_key(&asked) {
-            self.with(&asked, |observer| observer.reassign(assignment, now));
-            return;
+        match self.watched.entry(asked) {
+            Entry::Occupied(known) => known.into_mut().observer.reassign(assignment, self.now),
+            Entry::Vacant(new) => {
+                _ = new.insert(Watched { first: self.numbers + 1, observer: Observer::new(assignment, self.now) })
+            }
         }
-        let observer = Observer::new(assignment, now);
-        self.due.extend(observer.deadline().map(|deadline| (deadline, asked.clone())));
-        self.watched.insert(asked, Watched { first: self.numbers + 1, observer });
-    }
-
-    /// Calls `act` with an observer and keeps `due` up to date. `None` if the target is not observed here by that check.
-    fn with<T>(&mut self, asked: &TargetCheck, act: impl FnOnce(&mut Observer) -> T) -> Option<T> {
-        let watched = self.watched.get_mut(asked)?;
-        let before = watched.observer.deadline();
-        let result = act(&mut watched.observer);
-        let after = watched.observer.deadline();
-        if before != after {
-            before.map(|deadline| self.due.remove(&(deadline, asked.clone())));
-            self.due.extend(after.map(|deadline| (deadline, asked.clone())));
-        }
-        Some(result)
     }
 
     /// Tells all observers of a target.
@@ -255,8 +246,12 @@ impl<P: Prober> Health<P> {
     }
 
     fn step(&mut self, asked: &TargetCheck, event: ObserverEvent) {
-        let now = self.now;
-        let effects = self.with(asked, |observer| observer.step(event, now)).unwrap_or_default();
+        let Some(Watched { observer, .. }) = self.watched.get_mut(asked) else { return };
+        let before = observer.deadline();
+        let effects = observer.step(event, self.now);
+        if let Some(at) = observer.deadline().filter(|at| Some(*at) != before) {
+            self.due.add(at, asked.clone());
+        }
         for effect in effects {
             match effect {
                 ObserverEffect::Probe { patience, replaces } => {
@@ -274,9 +269,11 @@ impl<P: Prober> Health<P> {
     /// Has the observers ask that are due when an event comes, whichever it is. Returns how long ago the first of them was; `None`: there were none.
     fn wake_due(&mut self) -> Option<Duration> {
         let now = self.now.boot;
-        let late_by = self.due.first().filter(|(at, _)| *at <= now).map(|(at, _)| now - *at);
-        let due: Vec<TargetCheck> = self.due.iter().take_while(|(at, _)| *at <= now).map(|(_, asked)| asked.clone()).collect();
-        for asked in due {
+        if self.due.are_mostly_former(self.watched.len()) {
+            self.list_deadlines();
+        }
+        let late_by = self.due.next().filter(|at| *at <= now).map(|at| now - at);
+        while let Some(asked) = self.due.take_due(now) {
             self.step(&asked, ObserverEvent::Due);
         }
         late_by
@@ -343,7 +340,8 @@ impl<P: Prober> Health<P> {
         self.step(&probed.asked, ObserverEvent::Answered(answer));
     }
 
-    fn tell(&mut self, target: &Target, observation: Observation) {
+    fn tell(&mut self, target: &Target, mut observation: Observation) {
+        observation.reason = self.reasons.share(observation.reason);
         if self.observations.get(target) == Some(&observation) {
             return;
         }
@@ -357,10 +355,10 @@ impl<P: Prober> Health<P> {
         match to {
             _ if from == Some(to) || self.findings > LOGGED => {}
             Finding::Unable => {
-                tracing::warn!(service = %target.service, real_server = %target.server, why, "cannot probe a real server");
+                tracing::warn!(service = %target.service, real_server = %target.server, why = why.as_str(), "cannot probe a real server");
             }
             Finding::Up | Finding::Suspect | Finding::Down | Finding::Late => {
-                tracing::info!(service = %target.service, real_server = %target.server, ?from, ?to, why, "finding on a real server changed");
+                tracing::info!(service = %target.service, real_server = %target.server, ?from, ?to, why = why.as_str(), "finding on a real server changed");
             }
         }
     }

@@ -140,7 +140,7 @@ pub fn own(server: &str, seen: Finding) -> (Target, Observation) {
     let service = service();
     let asked = check_address(&service, &service.servers[&name::<ServerName>(server)], service.check.as_ref().unwrap());
     let fingerprint = check_fingerprint(asked, &CheckKind::Tcp, &Default::default());
-    (target(server), Observation { seen, reason: "connection refused".to_owned(), weight: None, since_unix_ms: 0, fingerprint })
+    (target(server), Observation { seen, reason: "connection refused".into(), weight: None, since_unix_ms: 0, fingerprint })
 }
 
 /// On all real servers the VIP is ready.

@@ -144,7 +144,7 @@ fn server_status(sources: &StatusInput<'_>, votes: &Votes<'_>, service: &Service
         agentless: server.agentless,
         maintenance: sources.state.maintenance.get(target).copied().map(MaintenanceStatus::from),
         slow_start: decision.slow_start,
-        local: sources.own.get(target).map(|word| LocalView { state: seen(word.seen), reason: word.reason.clone() }),
+        local: sources.own.get(target).map(|word| LocalView { state: seen(word.seen), reason: word.reason.to_string() }),
         votes: ballots
             .iter()
             .map(|ballot| vote(ballot, sources.unix_now))
@@ -182,7 +182,7 @@ fn vote(ballot: &Ballot<'_>, unix_now: Duration) -> VoteStatus {
     VoteStatus {
         observer: ballot.observer.clone(),
         state: word.map_or(ObservationStatus::Unknown, |word| seen(word.seen)),
-        reason: word.map_or_else(|| "no probe finished yet".to_owned(), |word| word.reason.clone()),
+        reason: word.map_or_else(|| "no probe finished yet".to_owned(), |word| word.reason.to_string()),
         age_ms: word.and_then(|word| age_ms(word.since_unix_ms, unix_now)),
         fresh: ballot.fresh,
         replaced: !ballot.is_own && !ballot.counts(),

@@ -81,7 +81,7 @@ impl World {
         let check = service.check.as_ref().unwrap();
         let asked = verdict::check_address(service, &service.servers[&name("r1")], check);
         let fingerprint = verdict::check_fingerprint(asked, &check.kind, &check.source);
-        let word = Observation { seen, reason: format!("{node} says so"), weight: None, since_unix_ms, fingerprint };
+        let word = Observation { seen, reason: format!("{node} says so").into(), weight: None, since_unix_ms, fingerprint };
         self.node(node).observations.insert(target("http", "r1"), word);
     }
 

@@ -29,7 +29,7 @@ fn ballot(observer: &str, letter: char) -> Ballot<'static> {
     };
     let reason = if seen == Some(Finding::Up) { "200 in 1 ms" } else { "connection refused" };
     let observation =
-        seen.map(|seen| Observation { seen, reason: reason.to_owned(), weight: None, since_unix_ms: 0, fingerprint: 0 });
+        seen.map(|seen| Observation { seen, reason: reason.into(), weight: None, since_unix_ms: 0, fingerprint: 0 });
     Ballot {
         is_own: false,
         observer: name(observer),

@@ -93,8 +93,7 @@ mod tests {
         let http = &state.rules.services[&name("http")];
         let fingerprint = asked_if_checked(http, &http.servers[&name("r1")]);
         let observations = said.iter().map(|(seen, weight)| {
-            let word =
-                Observation { seen: *seen, reason: String::new(), weight: weight.map(Weight), since_unix_ms: 0, fingerprint };
+            let word = Observation { seen: *seen, reason: "".into(), weight: weight.map(Weight), since_unix_ms: 0, fingerprint };
             BTreeMap::from([(target("http", "r1"), word)])
         });
         let observations: Vec<_> = observations.collect();
@@ -135,7 +134,7 @@ mod tests {
         let mut state = cluster();
         service(&mut state.rules).check = None;
         let word =
-            Observation { seen: Finding::Up, reason: String::new(), weight: Some(Weight(0)), since_unix_ms: 0, fingerprint: 0 };
+            Observation { seen: Finding::Up, reason: "".into(), weight: Some(Weight(0)), since_unix_ms: 0, fingerprint: 0 };
         let observations = BTreeMap::from([(target("http", "r1"), word.clone()), (target("http", "r2"), word)]);
         let told = |live| {
             let (node, report) = (name("r1"), ObserverReport { live, observations: &observations, found_up: None });

@@ -51,7 +51,7 @@ mod tests {
             let found = rules.checked_targets().enumerate().map(|(number, (target, service, server))| {
                 let seen = if Some(number) == down { Finding::Down } else { Finding::Up };
                 let (reason, fingerprint) = ("connected in 1 ms".to_owned(), asked_if_checked(service, server));
-                (target, Observation { seen, reason, weight: None, since_unix_ms: 7, fingerprint })
+                (target, Observation { seen, reason: reason.into(), weight: None, since_unix_ms: 7, fingerprint })
             });
             let (words, found_up) = in_short(found, &numbering);
             (words.len(), found_up.count(), entries(&found_up).collect::<BTreeMap<_, _>>())

@@ -63,7 +63,7 @@ fn target(server: &str) -> Target {
 }
 
 fn seen(seen: Finding, since_unix_ms: u64) -> Observation {
-    Observation { seen, reason: "connection refused".to_owned(), weight: None, since_unix_ms, fingerprint: 1 }
+    Observation { seen, reason: "connection refused".into(), weight: None, since_unix_ms, fingerprint: 1 }
 }
 
 /// A node's key, the same at each of its starts; its number is its name's last letter or digit.

@@ -248,7 +248,7 @@ async fn a_server_whose_translated_answers_do_not_come_back_stays_up_and_the_hol
     let assignments = Arc::new(BTreeMap::from([(target("r1"), Assignment { in_path, ..assignment("r1", 0) }.into())]));
     let held_elsewhere = HealthInputs { assignments, ..HealthInputs::default() };
     let node = Node::start(Server::default(), held_elsewhere.clone(), Instant::now(), Duration::ZERO);
-    let said = || (node.seen("r1"), node.said.borrow()[&target("r1")].reason.clone());
+    let said = || (node.seen("r1"), node.said.borrow()[&target("r1")].reason.to_string());
     sleep(Duration::from_secs(2)).await;
     assert_eq!(said(), (Some(Finding::Up), "200 in 1 ms".to_owned()));
     node.inputs.send_replace(HealthInputs { held: [own].into(), ..held_elsewhere });

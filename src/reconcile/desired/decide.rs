@@ -137,7 +137,7 @@ fn leave_out_path_faults(input: &DesiredInput<'_>, service: &Service, decisions:
     let fault = |decision: &Decision| {
         let own = input.own.get(&decision.target).filter(|own| own.seen == Finding::Down)?;
         let is_meant = asked(service, &service.servers[&decision.target.server]) == Some(own.fingerprint);
-        is_meant.then(|| own.reason.clone())
+        is_meant.then(|| own.reason.to_string())
     };
     let keeps_all = input.kept_whole.contains(&service.name);
     let some_remain = decisions.iter().any(|decision| pool::takes_new(decision) && fault(decision).is_none());

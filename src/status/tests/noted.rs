@@ -18,7 +18,7 @@ fn certificates_that_end_sooner_than_their_check_allows_are_a_problem() {
     let said = |world: &mut World, observer: &str, days| {
         world.says(observer, Sight::Up, 0);
         let observation = world.node(observer).observations.get_mut(&target("http", "r1")).unwrap();
-        observation.reason = format!("200; {} in 3 ms", note(days));
+        observation.reason = format!("200; {} in 3 ms", note(days)).into();
     };
     said(&mut world, "d1", Some(12));
     said(&mut world, "d2", Some(12));
@@ -33,7 +33,7 @@ fn answers_that_do_not_come_back_are_a_problem_while_the_holder_says_so() {
     server_of(&mut world.state.rules, "r1").forward = ForwardMethod::Nat;
     world.says("d1", Sight::Up, 0);
     assert_eq!(world.problems(), [""; 0]);
-    world.node("d1").observations.get_mut(&target("http", "r1")).unwrap().reason = format!("{NO_WAY_BACK}; 200 in 3 ms");
+    world.node("d1").observations.get_mut(&target("http", "r1")).unwrap().reason = format!("{NO_WAY_BACK}; 200 in 3 ms").into();
     let problems = world.problems();
     let begins = "service http: answers of r1 to other networks do not come back through the director: ";
     assert!(problems.len() == 1 && problems[0].starts_with(begins), "{problems:?}");

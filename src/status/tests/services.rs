@@ -63,7 +63,7 @@ fn where_gossip_says_only_that_a_server_is_up_this_node_knows_more_of_its_own_vo
         view.numbering = Some(numbering.clone());
     }
     let reason = "200 in 1 ms".to_owned();
-    world.own.insert(r1, Observation { seen: Sight::Up, reason, weight: None, since_unix_ms: 7_500, fingerprint });
+    world.own.insert(r1, Observation { seen: Sight::Up, reason: reason.into(), weight: None, since_unix_ms: 7_500, fingerprint });
     let votes = world.server("r1").votes;
     let votes: Vec<_> = votes.iter().map(|vote| (vote.state, vote.reason.as_str(), vote.age_ms)).collect();
     let up = ObservationStatus::Up;
@@ -104,7 +104,7 @@ fn what_this_director_does_counts_more_than_what_it_should() {
         let status = world.server(server);
         assert_eq!((status.verdict, status.state, status.why.as_str()), (verdict, state, "as decided"));
     }
-    let word = Observation { seen: Sight::Down, reason: "refused".to_owned(), weight: None, since_unix_ms: 0, fingerprint: 0 };
+    let word = Observation { seen: Sight::Down, reason: "refused".into(), weight: None, since_unix_ms: 0, fingerprint: 0 };
     world.own.insert(target("http", "r1"), word);
     assert_eq!(world.server("r1").local, Some(LocalView { state: ObservationStatus::Down, reason: "refused".to_owned() }));
     assert_eq!(world.server("r2").local, None);

@@ -68,7 +68,7 @@ impl Lie {
                 }
             };
             let weight = Some(Weight((chance / 4 % 100) as u16));
-            (target, Observation { seen, reason: "so I say".to_owned(), weight, since_unix_ms: turn, fingerprint })
+            (target, Observation { seen, reason: "so I say".into(), weight, since_unix_ms: turn, fingerprint })
         };
         others.map(lie).collect()
     }
