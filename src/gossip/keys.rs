@@ -387,14 +387,8 @@ mod tests {
 
     #[test]
     fn a_reason_is_one_short_line_whatever_a_server_says() {
-        let reason = format!("status \u{1b}[2J\n{}", "x".repeat(3000));
-        let text = observation_text(&Observation {
-            seen: Finding::Down,
-            reason: reason.into(),
-            weight: None,
-            since_unix_ms: 5,
-            fingerprint: 6,
-        });
+        let reason = format!("status \u{1b}[2J\n{}", "x".repeat(3000)).into();
+        let text = observation_text(&Observation { seen: Finding::Down, reason, weight: None, since_unix_ms: 5, fingerprint: 6 });
         let read = read_observation(&text).unwrap();
         assert!(read.reason.starts_with("status  [2J xxx") && read.reason.chars().count() == MAX_REASON_CHARS);
     }

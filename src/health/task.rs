@@ -205,6 +205,7 @@ impl<P: Prober> Health<P> {
         self.sharers = ProbeSharers::among(self.watched.iter().map(|(asked, watched)| (asked, &**watched.observer.assignment())));
     }
 
+    /// Lists the deadlines that observers have now, and forgets former ones.
     fn list_deadlines(&mut self) {
         self.due = Deadlines::of(self.watched.iter().filter_map(|(asked, it)| Some((it.observer.deadline()?, asked.clone()))));
     }
@@ -234,7 +235,7 @@ impl<P: Prober> Health<P> {
         match self.watched.entry(asked) {
             Entry::Occupied(known) => known.into_mut().observer.reassign(assignment, self.now),
             Entry::Vacant(new) => {
-                _ = new.insert(Watched { first: self.numbers + 1, observer: Observer::new(assignment, self.now) })
+                new.insert(Watched { first: self.numbers + 1, observer: Observer::new(assignment, self.now) });
             }
         }
     }
