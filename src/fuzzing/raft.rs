@@ -19,6 +19,7 @@ use crate::{
         packed_command::PackedCommand,
         record,
         types::{AppliedEntry, Entry, RaftMember, TypeConfig, Vote},
+        wire::{Wire, Wired},
     },
     rules::{ClusterState, Command, CommandRefusal, Joining},
 };
@@ -34,7 +35,10 @@ const PLACE: &str = "entry 7";
 /// A mutation seldom guesses a checksum: what it covers is a target of its own.
 pub fn targets() -> Vec<Target> {
     let entries = entries();
-    let records = entries.iter().map(|entry| record::seal(PLACE, entry, MAX_ENTRY_BYTES).expect("the sample is short")).collect();
+    let records = entries
+        .iter()
+        .map(|entry| record::seal(PLACE, &entry.to_wire(), MAX_ENTRY_BYTES).expect("the sample is short"))
+        .collect();
     vec![
         Target::new("peer-hello", hellos(), MAX_HELLO_BYTES, |bytes| coded::<Hello>(bytes, MAX_HELLO_BYTES)),
         Target::new("peer-welcome", welcomes(), MAX_HELLO_BYTES, |bytes| coded::<Welcome>(bytes, MAX_HELLO_BYTES)),
@@ -60,9 +64,11 @@ pub fn targets() -> Vec<Target> {
         Target::new("member-join-request", vec![encoded(&join_request())], MAX_REQUEST_BYTES, |bytes| {
             coded::<JoinRequest>(bytes, MAX_REQUEST_BYTES)
         }),
-        Target::new("raft-record", records, MAX_ENTRY_BYTES, |bytes| record::open::<Entry>(PLACE, bytes, MAX_ENTRY_BYTES).into()),
-        Target::new("raft-entry", entries.iter().map(encoded).collect(), MAX_ENTRY_BYTES, |bytes| {
-            coded::<Entry>(bytes, MAX_ENTRY_BYTES)
+        Target::new("raft-record", records, MAX_ENTRY_BYTES, |bytes| {
+            record::open::<Wired<Entry>>(PLACE, bytes, MAX_ENTRY_BYTES).into()
+        }),
+        Target::new("raft-entry", entries.iter().map(|entry| encoded(&entry.to_wire())).collect(), MAX_ENTRY_BYTES, |bytes| {
+            coded::<Wired<Entry>>(bytes, MAX_ENTRY_BYTES)
         }),
         Target::new("raft-snapshot", vec![snapshot()], MAX_SNAPSHOT_BYTES, |bytes| match state_machine::is_readable(bytes) {
             true => Outcome::Taken,

@@ -2,6 +2,7 @@
 
 use super::packed_command::{MAX_CHANGE_BYTES, PackedCommand};
 use super::types::{AppliedEntry, SnapshotMeta, TypeConfig, Vote};
+use super::wire;
 use crate::{
     model::NodeId,
     peers::{Ask, Topic, question::MAX_QUESTION_BYTES},
@@ -31,28 +32,31 @@ pub enum RaftRequest {
     /// Entries, or a heartbeat.
     Append {
         /// What openraft has to say.
+        #[serde(with = "wire")]
         request: AppendEntriesRequest<TypeConfig>,
         /// A majority of the voters is behind the leader.
         is_backed: bool,
     },
     /// An election.
-    Vote(VoteRequest<TypeConfig>),
+    Vote(#[serde(with = "wire")] VoteRequest<TypeConfig>),
     /// A candidate asks whether it would be elected.
-    PreVote(VoteRequest<TypeConfig>),
+    PreVote(#[serde(with = "wire")] VoteRequest<TypeConfig>),
     /// The whole state.
     Snapshot {
         /// The leader's.
+        #[serde(with = "wire")]
         vote: Vote,
         /// A majority of the voters is behind the leader.
         is_backed: bool,
         /// Up to where, and the membership there.
+        #[serde(with = "wire")]
         meta: SnapshotMeta,
         /// The state.
         #[serde(with = "serde_bytes")]
         data: Vec<u8>,
     },
     /// The receiver shall become the leader.
-    Transfer(TransferLeaderRequest<TypeConfig>),
+    Transfer(#[serde(with = "wire")] TransferLeaderRequest<TypeConfig>),
 }
 
 impl RaftRequest {
@@ -76,13 +80,13 @@ impl Ask for RaftRequest {
 #[derive(Serialize, Deserialize)]
 pub enum RaftAnswer {
     /// To `Append`.
-    Append(AppendEntriesResponse<TypeConfig>),
+    Append(#[serde(with = "wire")] AppendEntriesResponse<TypeConfig>),
     /// To `Vote` and `PreVote`.
-    Vote(VoteResponse<TypeConfig>),
+    Vote(#[serde(with = "wire")] VoteResponse<TypeConfig>),
     /// To `Snapshot`.
-    Snapshot(SnapshotResponse<TypeConfig>),
+    Snapshot(#[serde(with = "wire")] SnapshotResponse<TypeConfig>),
     /// To `Transfer`.
-    Transfer(TransferLeaderResponse<TypeConfig>),
+    Transfer(#[serde(with = "wire")] TransferLeaderResponse<TypeConfig>),
 }
 
 /// Asks the leader to commit a change.

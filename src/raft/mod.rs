@@ -4,7 +4,7 @@
 //! `task` is the handle that the agent has; `task/start` starts it and `task/stop` stops it, `task/found` writes the log of a new cluster,
 //! `task/leave` takes a node out. `propose_task` gets changes committed, `view_task` publishes leader, voters and quorum, `answer_task` answers
 //! members with what `permissions` allows. `voters/` decides who votes. `vouching` decides whose Raft messages are accepted, `vouch_task` asks for that,
-//! `later_votes` decides what a leader accepts of later terms. `types` names openraft's types, `packed_command` what the log holds, `message` has Raft's questions, `record` the form of
+//! `later_votes` decides what a leader accepts of later terms. `types` names openraft's types, `wire` their bytes, `packed_command` what the log holds, `message` has Raft's questions, `record` the form of
 //! records on disk; `effective_membership` knows which membership counts, `timing` the rhythm, `heartbeat_task` sends a leader's heartbeats to the
 //! `recipients`, with word of its `backing`. `io` holds the log, the state machine and openraft's client.
 
@@ -29,6 +29,7 @@ mod view_task;
 mod voters;
 mod vouch_task;
 mod vouching;
+pub(crate) mod wire;
 
 pub use fault::{RaftFault, RaftStartError};
 #[cfg(test)]

@@ -3,7 +3,8 @@
 use std::fmt;
 
 /// The rooms of `src/`, in dependency order: a room imports only rooms above it.
-const ROOMS: [&str; 30] = [
+const ROOMS: [&str; 31] = [
+    "null-histogram",
     "model",
     "clock",
     "base",

@@ -11,6 +11,7 @@ use crate::{
         message::{MAX_ENTRY_BYTES, MAX_SNAPSHOT_BYTES},
         record::{self, BadRecord},
         types::{Entry, LogId, SnapshotMeta, Vote},
+        wire::{self, Wire, Wired},
     },
 };
 use openraft::entry::RaftEntry;
@@ -62,6 +63,7 @@ impl LogOwner {
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub struct StoredSnapshot {
     /// Up to where, and the membership there.
+    #[serde(with = "wire")]
     pub meta: SnapshotMeta,
     /// The state, encoded by the state machine.
     #[serde(with = "serde_bytes")]
@@ -190,7 +192,8 @@ impl Disk {
         let failed = |error: redb::Error| failure(&self.path, "read", error);
         let transaction = self.database.begin_read().map_err(|e| failed(e.into()))?;
         let small = transaction.open_table(SMALL).map_err(|e| failed(e.into()))?;
-        let stamp: LogOwner = self.small(&small, "stamp")?.ok_or_else(|| damaged(&self.path, "it does not say whose it is"))?;
+        let stamp: LogOwner =
+            self.value(&small, "stamp", MAX_SMALL_BYTES)?.ok_or_else(|| damaged(&self.path, "it does not say whose it is"))?;
         self.check_stamp(&stamp, expected)?;
         let mut contents = Contents {
             vote: self.small(&small, "vote")?,
@@ -203,7 +206,7 @@ impl Disk {
         for row in log.iter().map_err(|e| failed(e.into()))? {
             let (index, sealed) = row.map_err(|e| failed(e.into()))?;
             let (index, sealed) = (index.value(), sealed.value());
-            let entry = record::open(&entry_place(index), sealed, MAX_ENTRY_BYTES).map_err(|e| self.bad(e))?;
+            let Wired(entry) = record::open(&entry_place(index), sealed, MAX_ENTRY_BYTES).map_err(|e| self.bad(e))?;
             contents.entries.insert(index, (entry, sealed.len()));
         }
         Ok(contents)
@@ -220,12 +223,12 @@ impl Disk {
         Ok(())
     }
 
-    fn small<T: DeserializeOwned>(
+    fn small<T: Wire>(
         &self,
         table: &impl ReadableTable<&'static str, &'static [u8]>,
         key: &str,
     ) -> Result<Option<T>, StoreError> {
-        self.value(table, key, MAX_SMALL_BYTES)
+        Ok(self.value(table, key, MAX_SMALL_BYTES)?.map(|Wired(value)| value))
     }
 
     fn value<T: DeserializeOwned>(
@@ -307,7 +310,7 @@ impl Contents {
 
 /// An entry's record.
 pub fn seal_entry(entry: &Entry) -> Result<Vec<u8>, CodecError> {
-    record::seal(&entry_place(entry.log_id().index), entry, MAX_ENTRY_BYTES)
+    record::seal(&entry_place(entry.log_id().index), &entry.to_wire(), MAX_ENTRY_BYTES)
 }
 
 /// A snapshot's record.
@@ -315,8 +318,8 @@ pub fn seal_snapshot(snapshot: &StoredSnapshot) -> Result<Vec<u8>, CodecError> {
     record::seal("snapshot", snapshot, MAX_SNAPSHOT_BYTES)
 }
 
-fn seal_small<T: Serialize>(place: &str, value: &T) -> Result<Vec<u8>, redb::Error> {
-    record::seal(place, value, MAX_SMALL_BYTES).map_err(|error| redb::Error::Corrupted(error.to_string()))
+fn seal_small<T: Wire>(place: &str, value: &T) -> Result<Vec<u8>, redb::Error> {
+    record::seal(place, &value.to_wire(), MAX_SMALL_BYTES).map_err(|error| redb::Error::Corrupted(error.to_string()))
 }
 
 fn entry_place(index: u64) -> String {
