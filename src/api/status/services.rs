@@ -1,0 +1,170 @@
+//! Services and their servers in the answer to `GET /v1/status`.
+
+use crate::{
+    api::maintenance::MaintenanceStatus,
+    model::{NodeName, Scheduler, ServerName, ServiceName, VipName},
+};
+use serde::{Deserialize, Serialize};
+use std::net::SocketAddr;
+
+/// How many services and servers the rules have.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct PoolCounts {
+    /// Services.
+    pub services: usize,
+    /// Their servers, all together.
+    pub servers: usize,
+    /// Those of them that are in their pools.
+    pub servers_in: usize,
+}
+
+/// One service.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ServiceStatus {
+    /// Its name.
+    pub name: ServiceName,
+    /// The VIP group it is served on.
+    pub vip: VipName,
+    /// Which packets are for it: `tcp port 80`, `tcp ports 80,443`, `mark 8`.
+    pub listens: String,
+    /// How connections are spread.
+    pub scheduler: Scheduler,
+    /// Whether a client comes to the same server again, in words; `None`: not by persistence.
+    pub persistence: Option<String>,
+    /// How packets reach the servers: each method that one of them has.
+    pub forward: Vec<String>,
+    /// The check in one line; `None`: every server that has none of its own is taken as healthy.
+    pub check: Option<String>,
+    /// Its servers, by name.
+    pub servers: Vec<ServerStatus>,
+}
+
+/// Whether a server gets new connections.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Pool {
+    /// It does, by its weight.
+    In,
+    /// It does not.
+    Out,
+}
+
+/// The verdict on a server.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum VerdictStatus {
+    /// Committed: up.
+    Up,
+    /// Committed: down.
+    Down,
+    /// No verdict so far.
+    Undecided,
+    /// It has no check.
+    Unchecked,
+}
+
+/// What one observer has found of a server.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum ObservationStatus {
+    /// It answers.
+    Up,
+    /// It answered, but its last probe failed.
+    Suspect,
+    /// It does not answer.
+    Down,
+    /// The observer has not finished a first round of probes.
+    Unknown,
+    /// The observer cannot probe until a person changes something on its node.
+    Unable,
+}
+
+/// One server of a service.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ServerStatus {
+    /// Its name within the service.
+    pub name: ServerName,
+    /// Where it answers.
+    pub address: SocketAddr,
+    /// As configured.
+    pub weight: u16,
+    /// The weight that its check tells instead (`dynamic_weight`); `None`: none.
+    #[serde(default)]
+    pub check_weight: Option<u16>,
+    /// The lower weight that the agent on its own machine asks for; `None`: none.
+    #[serde(default)]
+    pub own_weight: Option<u16>,
+    /// Its own check in one line, in place of that of its service; `None`: it has none.
+    #[serde(default)]
+    pub own_check: Option<String>,
+    /// Whether it gets new connections.
+    pub state: Pool,
+    /// What the cluster says.
+    pub verdict: VerdictStatus,
+    /// For how long the cluster has said that; `None`: that is not known.
+    #[serde(default)]
+    pub verdict_age_ms: Option<u64>,
+    /// Why `state` and `verdict` are what they are, in one line.
+    pub why: String,
+    /// It has changed too often: for so long a majority must find it up without a break before it is taken in again. `None`: it is not held back.
+    #[serde(default)]
+    pub steady_ms: Option<u64>,
+    /// Its agent says that it has the VIP on `lo`.
+    pub in_place: bool,
+    /// No agent is expected on it.
+    pub agentless: bool,
+    /// What administrators say of it (`drain`, `disable`, `weight`); `None`: nothing.
+    #[serde(default)]
+    pub maintenance: Option<MaintenanceStatus>,
+    /// It came back a short while ago, and the answering director gives it so many hundredths of its weight for now (`slow_start`).
+    #[serde(default)]
+    pub slow_start: Option<u8>,
+    /// The answering node's own observation, where it forwards to the server.
+    pub local: Option<LocalView>,
+    /// The vote of each observer.
+    pub votes: Vec<VoteStatus>,
+}
+
+/// A director's own observation of a server.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct LocalView {
+    /// What it sees.
+    pub state: ObservationStatus,
+    /// Its last probe's result.
+    pub reason: String,
+}
+
+/// One observer's vote.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct VoteStatus {
+    /// The observer.
+    pub observer: NodeName,
+    /// Its observation.
+    pub state: ObservationStatus,
+    /// Its last probe's result.
+    pub reason: String,
+    /// For how long it has had this observation; `None` before its first one, and where a large cluster's gossip says only that the server is up.
+    pub age_ms: Option<u64>,
+    /// It is alive, so its vote counts.
+    pub fresh: bool,
+    /// It cannot ask, and the others decide without it.
+    #[serde(default)]
+    pub replaced: bool,
+    /// It is the agent on the server's own machine, which knows whether its process runs.
+    #[serde(default)]
+    pub own: bool,
+}
+
+impl ServerStatus {
+    /// Whether there are observers that decide without those that cannot ask.
+    pub fn has_deciding_observers(&self) -> bool {
+        self.votes.iter().any(|vote| !vote.own && !vote.replaced)
+    }
+}
+
+impl VoteStatus {
+    /// Whose vote it is, for people.
+    pub fn voter(&self) -> String {
+        if self.own { format!("{} itself", self.observer) } else { self.observer.to_string() }
+    }
+}
