@@ -8,7 +8,7 @@ use crate::{
     },
     base::shared::Shared,
     clock::unix_ms,
-    model::{ForwardMethod, NodeName, RealServer, Service, ServiceName, Weight, check::in_one_line},
+    model::{ForwardMethod, Listener, NodeName, RealServer, Service, ServiceName, Weight, check::in_one_line},
     reconcile::{Decision, DirectorsDecisions},
     rules::{Verdict, VerdictReason},
     verdict::{self, Ballot, Observation, ObserverReports, TargetObservers, ToldWeights, Witnesses},
@@ -103,10 +103,16 @@ impl<'a> Standing<'a> {
 
 fn service_status(sources: &StatusInput<'_>, votes: &Votes<'_>, service: &Service, servers: Vec<Standing<'_>>) -> ServiceStatus {
     let methods: BTreeSet<ForwardMethod> = service.servers.values().map(|server| server.forward).collect();
+    let (protocol, port) = match &service.listener {
+        Listener::Ports(protocol, ports) => (Some(*protocol), ports.iter().next()),
+        Listener::Mark(_) => (None, None),
+    };
     ServiceStatus {
         name: service.name.clone(),
         vip: service.vip.clone(),
         listens: service.listener.to_string(),
+        protocol,
+        port,
         scheduler: service.scheduler.clone(),
         persistence: service.persistence.as_ref().map(ToString::to_string),
         forward: methods.iter().map(ToString::to_string).collect(),

@@ -1,6 +1,7 @@
 //! A status with everything in it, for tests of what shows it.
 
 use super::*;
+use crate::model::{Protocol, Scheduler};
 use std::net::Ipv4Addr;
 
 fn name<T: std::str::FromStr<Err: std::fmt::Debug>>(text: &str) -> T {
@@ -146,6 +147,8 @@ pub(crate) fn status() -> Status {
             name: name("http"),
             vip: name("web"),
             listens: "tcp port 80".to_owned(),
+            protocol: Some(Protocol::Tcp),
+            port: Some(80),
             scheduler: Scheduler::Wlc,
             persistence: None,
             forward: vec!["dr".to_owned()],

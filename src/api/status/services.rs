@@ -2,7 +2,7 @@
 
 use crate::{
     api::maintenance::MaintenanceStatus,
-    model::{NodeName, Scheduler, ServerName, ServiceName, VipName},
+    model::{NodeName, Protocol, Scheduler, ServerName, ServiceName, VipName},
 };
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
@@ -27,6 +27,12 @@ pub struct ServiceStatus {
     pub vip: VipName,
     /// Which packets are for it: `tcp port 80`, `tcp ports 80,443`, `mark 8`.
     pub listens: String,
+    /// Transport protocol. `None` for a firewall-mark service, and from agents that omit it.
+    #[serde(default)]
+    pub protocol: Option<Protocol>,
+    /// Port on the VIP: the lowest of several, or 0 for all ports. `None` where `protocol` is.
+    #[serde(default)]
+    pub port: Option<u16>,
     /// How connections are spread.
     pub scheduler: Scheduler,
     /// Whether a client comes to the same server again, in words; `None`: not by persistence.

@@ -18,7 +18,7 @@ fn the_field_names_are_the_documented_ones() {
         keys(&json["vips"][0]),
         "addresses cannot_hold could_hold elsewhere epoch held_ms holder holders in_place interface less_fit missing mode moved_off name vrrp why_unheld"
     );
-    assert_eq!(keys(&json["services"][0]), "check forward listens name persistence scheduler servers vip");
+    assert_eq!(keys(&json["services"][0]), "check forward listens name persistence port protocol scheduler servers vip");
     let server = &json["services"][0]["servers"][1];
     assert_eq!(
         keys(server),
@@ -28,4 +28,12 @@ fn the_field_names_are_the_documented_ones() {
     assert_eq!(server["state"], "out");
     assert_eq!(json["services"][0]["servers"][0]["address"], "10.0.0.21:80");
     assert_eq!(json["nodes"][2]["roles"][0], "real-server");
+}
+
+#[test]
+fn a_status_without_protocol_and_port_is_read() {
+    let mut json = serde_json::to_value(super::sample::status()).unwrap();
+    json["services"][0].as_object_mut().unwrap().retain(|key, _| key != "protocol" && key != "port");
+    let status: super::Status = serde_json::from_value(json).unwrap();
+    assert_eq!((status.services[0].protocol, status.services[0].port), (None, None));
 }

@@ -233,7 +233,7 @@ fn services(status: &Status, palette: Palette) -> Vec<String> {
 }
 
 fn service_lines(service: &ServiceStatus, status: &Status, palette: Palette) -> Vec<String> {
-    let ServiceStatus { name, vip, listens, scheduler, persistence, forward, check, servers } = service;
+    let ServiceStatus { name, vip, listens, scheduler, persistence, forward, check, servers, .. } = service;
     let group = status.vips.iter().find(|group| group.name == *vip);
     let addresses = group.map_or_else(String::new, |group| format!(" ({})", joined(&group.addresses)));
     let particulars: Vec<String> =

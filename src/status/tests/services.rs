@@ -177,3 +177,20 @@ fn of_a_large_cluster_services_with_a_server_that_is_out_are_listed_and_any_that
     assert!(status.problems.len() < 30, "{} problems", status.problems.len());
     assert!(status.problems.contains(&"4982 more services have no server in their pools".to_owned()), "{:?}", status.problems);
 }
+
+#[test]
+fn protocol_and_port_follow_the_listener() {
+    use crate::model::{Listener, PortRange, Ports, Protocol};
+    let several = Ports::new(vec![PortRange { first: 443, last: 443 }, PortRange { first: 80, last: 81 }]);
+    for (listener, protocol, port) in [
+        (Listener::Ports(Protocol::Udp, Ports::one(53)), Some(Protocol::Udp), Some(53)),
+        (Listener::Ports(Protocol::Tcp, several), Some(Protocol::Tcp), Some(80)),
+        (Listener::Ports(Protocol::Tcp, Ports::all()), Some(Protocol::Tcp), Some(0)),
+        (Listener::Mark(8), None, None),
+    ] {
+        let mut world = World::well();
+        world.state.rules.services.get_mut(&name("http")).unwrap().listener = listener;
+        let service = world.status().services.remove(0);
+        assert_eq!((service.protocol, service.port), (protocol, port));
+    }
+}
