@@ -26,12 +26,15 @@ mod own_vips_task;
 mod parcel_task;
 mod path_grace;
 mod projections;
+mod recovery_task;
 mod refill_task;
 mod refusals;
 mod relocation_task;
 mod remote_task;
+mod replica_task;
 mod running;
 mod security;
+mod standing;
 mod start;
 mod switchover_task;
 mod verdict_task;
@@ -43,10 +46,12 @@ use crate::{
     api,
     base::{build, errors::with_sources},
     config::AgentConfig,
+    gossip::BuildFacts,
     guard::{ChannelError, GuardChannel, OtherBuild, guard_version, is_withdrawn},
     health::io::script::{RunnerChannelError, ScriptRunner},
     kernel::io::address::is_here,
     members::NodeIdentity,
+    model::Level,
     tasks::{TaskFault, Tasks},
 };
 use admin::{Agent, Seen};
@@ -116,12 +121,13 @@ pub async fn run(config: AgentConfig, reread: Reread) -> Result<(), AgentError> 
     let (withdrawn, withdrawn_seen) = watch::channel(is_withdrawn());
     let (orders_out, orders_in) = mpsc::channel(ORDERS);
     let no_fence = guard.no_fence.clone();
+    let build = build_facts(&guard_version);
     let seen = Seen { guard_version, stage: stage_seen.clone(), withdrawn: withdrawn_seen, no_fence };
     let agent = Arc::new(Agent::new(config.clone(), seen, orders_out));
     let serving = tasks.spawn("admin api", &stop, api::serve(listener, agent.clone(), stop.clone()));
     let remote = Remote { admin: agent, gate: Arc::new(authorisation::Membership::new(stage_seen)) };
     tracing::info!(node = %config.node, roles = %config.roles, version = build::version(), "worker started");
-    let life = Life { config, guard, scripts, remote, withdrawn, orders: orders_in, stop: stop.clone() };
+    let life = Life { config, build, guard, scripts, remote, withdrawn, orders: orders_in, stop: stop.clone() };
     let living = life.live(stage, reread);
     tokio::pin!(living);
     // Cancel-safe: what lives goes on below, and a fault stays.
@@ -141,6 +147,7 @@ pub async fn run(config: AgentConfig, reread: Reread) -> Result<(), AgentError> 
 /// What a worker lives with.
 struct Life {
     config: Arc<AgentConfig>,
+    build: BuildFacts,
     guard: GuardChannel,
     scripts: ScriptRunner,
     remote: Remote,
@@ -214,8 +221,16 @@ impl Life {
             return Err(NotStarted::Address(config.address.ip()));
         }
         tracing::debug!(node = %config.node, id = %identity.node_id, cluster = identity.cluster_id, "member of a cluster");
-        Ok(Some(Member::start(config.clone(), identity, &mut self.guard, &self.scripts, &self.remote, &self.withdrawn).await?))
+        let who = (identity, self.build.clone());
+        Ok(Some(Member::start(config.clone(), who, &mut self.guard, &self.scripts, &self.remote, &self.withdrawn).await?))
     }
+}
+
+/// A guard of another version does not say which levels it supports, so it holds the node at the first.
+fn build_facts(guard_version: &str) -> BuildFacts {
+    let old_guard = (guard_version != build::version()).then(|| guard_version.to_owned());
+    let max_level = if old_guard.is_some() { Level::FIRST } else { Level::MAX };
+    BuildFacts { commit: build::commit().map(str::to_owned), max_level, old_guard }
 }
 
 fn stop_on_signals(tasks: &Tasks, stop: CancellationToken) -> Result<(), AgentError> {

@@ -7,25 +7,28 @@ use super::{
     node_maintenance_task,
     orders::Order,
     own_counters_task::ZeroCounters,
+    recovery_task,
     refusals::refused,
     security, switchover_task,
 };
 use crate::{
     api::{
-        AdminError, ApplyOutcome, CHANGE_DEADLINE, IdentityMade, IdentityRequest, IdentityStatus, InitAnswer, JoinAnswer,
-        LeaveRequest, MachinesAdmin, MaintenanceAnswer, MaintenanceList, MaintenanceRequest, MembersAdmin, NextHolder, NodeIpvs,
-        NodeMaintenanceAnswer, NodeMaintenanceRequest, NodeTable, NodeZeroed, RulesAdmin, SecurityAdmin, ServersAdmin, Status,
-        SwitchoverAnswer, SwitchoverRequest, TokenMade, TokenRequest, TokenStatus, VipsAdmin, WithdrawAnswer, ZeroRequest,
+        AdminError, ApplyOutcome, BackupAnswer, CHANGE_DEADLINE, FinishAnswer, IdentityMade, IdentityRequest, IdentityStatus,
+        InitAnswer, JoinAnswer, LeaveRequest, LifecycleAdmin, MachinesAdmin, MaintenanceAnswer, MaintenanceList,
+        MaintenanceRequest, MembersAdmin, NextHolder, NodeIpvs, NodeMaintenanceAnswer, NodeMaintenanceRequest, NodeTable,
+        NodeZeroed, RecoverAnswer, RulesAdmin, SecurityAdmin, ServersAdmin, Status, SwitchoverAnswer, SwitchoverRequest,
+        TokenMade, TokenRequest, TokenStatus, UpgradeStatus, VipsAdmin, WithdrawAnswer, ZeroRequest,
     },
     base::{build, shared::Shared},
     config::AgentConfig,
     events::EventHistory,
     kernel::listing::{IpvsState, WantedConnections},
-    link::token::JoinToken,
-    model::{IdentityName, NodeName, Roles, ServiceName, TokenId, VipName},
+    link::{codec, token::JoinToken},
+    members::Backup,
+    model::{IdentityName, Level, NodeName, Roles, ServiceName, TokenId, VipName},
     raft::{Committed, ProposeError},
     rules::{Command, CommandRefusal, RuleSet, RulesEdit, SecurityChange, Warning},
-    status::{WITHDRAWN_HERE, other_guard, warnings::warnings},
+    status::{self, WITHDRAWN_HERE, other_guard, warnings::warnings},
     verify::{Answer, Question, Verification},
 };
 use async_trait::async_trait;
@@ -113,9 +116,17 @@ impl RulesAdmin for Agent {
         Ok((state.revision, state.rules.clone()))
     }
 
+    async fn overrides(&self) -> Vec<String> {
+        self.member().map_or_else(|_| Vec::new(), |member| status::maintenance::overrides(&member.state()))
+    }
+
     async fn warnings(&self, rules: &RuleSet) -> Result<Vec<Warning>, AdminError> {
         let member = self.member()?;
         let (state, view) = (member.state(), member.view());
+        if state.level < Level::MAX {
+            // So `plan` refuses what `apply` would.
+            codec::write_at(rules, state.level, &mut std::io::sink()).map_err(|error| refused(error.into()))?;
+        }
         let mut found = warnings(rules, &state, &view);
         let answering = answering(&self.config.node, rules, &state, &view, &found).await;
         found.extend(answering);
@@ -171,8 +182,8 @@ impl VipsAdmin for Agent {
 
 #[async_trait]
 impl MembersAdmin for Agent {
-    async fn init(&self) -> Result<InitAnswer, AdminError> {
-        self.order(Order::Init).await
+    async fn init(&self, level: Level) -> Result<InitAnswer, AdminError> {
+        self.order(|reply| Order::Init(level, reply)).await
     }
 
     async fn join(&self, seeds: Vec<SocketAddr>, token: Option<Zeroizing<String>>) -> Result<JoinAnswer, AdminError> {
@@ -207,6 +218,44 @@ impl MembersAdmin for Agent {
 
     async fn set_roles(&self, name: NodeName, roles: Roles) -> Result<(), AdminError> {
         security::set_roles(&*self.director()?, name, roles).await
+    }
+}
+
+#[async_trait]
+impl LifecycleAdmin for Agent {
+    fn level(&self) -> Option<Level> {
+        self.member().ok().map(|member| member.state().level)
+    }
+
+    async fn upgrade_status(&self) -> Result<UpgradeStatus, AdminError> {
+        let member = self.member()?;
+        Ok(status::upgrade::status(&member.state(), &member.view()))
+    }
+
+    async fn finish_upgrade(&self) -> Result<FinishAnswer, AdminError> {
+        let (member, status) = (self.director()?, self.upgrade_status().await?);
+        let (level, changed) = (status.max_level, status.level < status.max_level);
+        let blockers: Vec<&str> = status.blockers().collect();
+        if !blockers.is_empty() {
+            return Err(AdminError::Refused(format!("the upgrade cannot be finished yet: {}", blockers.join("; "))));
+        }
+        if changed {
+            member.change(Command::RaiseLevel(level)).await?;
+            tracing::info!(%level, "upgrade finished by an administrator");
+        }
+        Ok(FinishAnswer { level, changed })
+    }
+
+    async fn backup(&self) -> Result<BackupAnswer, AdminError> {
+        let member = self.member()?;
+        if !member.state().is_director(&self.config.node) {
+            return Err(AdminError::Refused("only directors have the cluster's keys: run this on a director".to_owned()));
+        }
+        recovery_task::backup(&member, &self.config).await
+    }
+
+    async fn recover(&self, backup: Option<Backup>) -> Result<RecoverAnswer, AdminError> {
+        self.order(|reply| Order::Recover(backup.map(Box::new), reply)).await
     }
 }
 

@@ -22,6 +22,7 @@ use super::{
     observers_task::SharedObservers,
     path_grace::PathGrace,
     projections,
+    replica_task::Replica,
 };
 use crate::{
     base::rest::rest,
@@ -87,6 +88,8 @@ pub struct Sources {
     pub moved_off: watch::Receiver<BTreeSet<VipName>>,
     /// Which keys and certificates this node has.
     pub holds: watch::Receiver<KeyInventory>,
+    /// Whether its replica of the state is current.
+    pub replica: watch::Receiver<Replica>,
     /// An administrator has taken this node out of service.
     pub withdrawn: watch::Receiver<bool>,
 }
@@ -190,11 +193,12 @@ impl Sources {
             refilled: _,
             moved_off,
             holds,
+            replica,
             withdrawn,
         } = self;
         let (is_first, of_guard) = (kept.is_none(), is_new(ownership) || is_new(refused));
         let of_others = is_new(network) || is_new(neighbours) || is_new(report) || is_new(holds) || is_new(withdrawn);
-        let word = is_new(own) || is_new(own_services) || is_new(moved_off) || of_guard || of_others;
+        let word = is_new(own) || is_new(own_services) || is_new(moved_off) || is_new(replica) || of_guard || of_others;
         News { state: is_first || is_new(state), view: is_first || is_new(view), word: is_first || word }
     }
 }
@@ -247,6 +251,7 @@ impl FanOut {
                 refilled,
                 moved_off,
                 holds,
+                replica,
                 withdrawn,
             } = &mut self.sources;
             let now = state.borrow().clone();
@@ -293,6 +298,7 @@ impl FanOut {
                 changed = refilled.changed() => changed,
                 changed = again(moved_off) => changed,
                 changed = again(holds) => changed,
+                changed = again(replica) => changed,
                 changed = again(withdrawn) => changed,
                 () = sleep_until_some(due) => Ok(()),
             };
@@ -307,7 +313,7 @@ impl FanOut {
         let me = &self.config.node.clone();
         let news = self.sources.news(&self.kept);
         let state = self.sources.state.borrow_and_update().clone();
-        let loaded = self.sources.raft.borrow_and_update().loaded;
+        let loaded = self.sources.raft.borrow_and_update().loaded && self.sources.replica.borrow().checked;
         let view = self.sources.view.borrow_and_update().clone();
         let own = self.sources.own.borrow_and_update().clone();
         let ownership = self.sources.ownership.borrow_and_update().clone();

@@ -19,12 +19,12 @@ use crate::{
     clock::{BootClock, Clock, unix_ms},
     config::AgentConfig,
     events::{EventHistory, Troubles},
-    gossip::{ClusterView, Facts, KeyInventory},
+    gossip::{BuildFacts, ClusterView, Facts, KeyInventory},
     guard::{GuardChannel, protocol::Remarks},
     health::io::script::ScriptRunner,
     kernel::io::{self as kernel, Linux},
     link::io::files,
-    members::{ClusterMember, MemberSettings, NodeIdentity, renewal_task},
+    members::{ClusterMember, MemberSettings, NodeIdentity, refuse_clone, renewal_task},
     model::{NodeId, NodeName, Role, ServiceName},
     raft::{Committed, RaftNode, RaftView},
     reconcile::{Owned, ReconcileReport},
@@ -237,7 +237,7 @@ impl Member {
     /// What the node cannot be a member without.
     pub async fn start(
         config: Arc<AgentConfig>,
-        identity: NodeIdentity,
+        (identity, build): (NodeIdentity, BuildFacts),
         guard: &mut GuardChannel,
         scripts: &ScriptRunner,
         remote: &Remote,
@@ -250,6 +250,7 @@ impl Member {
         let pkcs8 = Zeroizing::new(node_key.pkcs8().to_vec());
         guard.handle.hello(identity.node_id, identity.cluster_id.clone(), identity.timing, pkcs8)?;
         let credentials = renewal_task::load(&config).map_err(MemberError::Credentials)?;
+        refuse_clone(&config, &credentials).await?;
         let data_plane = Linux::open(&config.data_dir)?;
         let owned = Owned::open(&config.data_dir)?;
         let unix_ms = unix_ms(BootClock.unix_now());
@@ -277,6 +278,8 @@ impl Member {
             holds: KeyInventory::default(),
             withdrawn: *withdrawn.borrow(),
             lacks_scripts: config.scripts.is_none(),
+            build,
+            replica: Default::default(),
         };
         let wires = Wires::new(&config, &raft, facts.clone(), guard, withdrawn);
         let member = Arc::new(Self {

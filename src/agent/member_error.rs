@@ -4,9 +4,9 @@ use crate::{
     guard::GuardGone,
     kernel::{DataPlaneError, io::address::AddressError},
     link::io::files,
-    members::MemberStartError,
+    members::{CloneError, MemberStartError},
     model::NodeName,
-    raft::RaftFault,
+    raft::{RaftFault, StoreError},
     tasks::TaskFault,
 };
 use std::{io, net::SocketAddr};
@@ -26,6 +26,12 @@ pub enum MemberError {
     /// No Raft.
     #[error(transparent)]
     Start(#[from] MemberStartError),
+    /// Another machine is this member.
+    #[error(transparent)]
+    Clone(#[from] CloneError),
+    /// Its log could not be replaced.
+    #[error(transparent)]
+    Replace(#[from] StoreError),
     /// Raft ended.
     #[error(transparent)]
     Raft(#[from] RaftFault),

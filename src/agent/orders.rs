@@ -1,12 +1,15 @@
 //! What only the worker's main loop can do: make a cluster, enter one, go out of it, take the node out of service.
 
-use super::{refusals::wrong, withdraw_task};
+use super::{recovery_task::recover_outside, refusals::wrong, withdraw_task};
 use crate::{
-    api::{AdminError, InitAnswer, JOIN_DEADLINE, JoinAnswer, LeaveRequest, TokenMade, TokenStatus, WithdrawAnswer},
+    api::{
+        AdminError, InitAnswer, JOIN_DEADLINE, JoinAnswer, LeaveRequest, RecoverAnswer, TokenMade, TokenStatus, WithdrawAnswer,
+    },
     base::errors::with_sources,
     config::AgentConfig,
     link::token::JoinToken,
-    members::{self, InitSettings, JoinError, NodeIdentity, UNREACHABLE_HINT, join_settings},
+    members::{self, Backup, InitSettings, JoinError, NodeIdentity, UNREACHABLE_HINT, join_settings},
+    model::Level,
     raft::RaftNode,
     rules::security::Token,
 };
@@ -22,8 +25,8 @@ const SEEN_WITHIN: Duration = Duration::from_secs(20);
 
 /// An order, with where to say how it went.
 pub enum Order {
-    /// Make a cluster.
-    Init(oneshot::Sender<Result<InitAnswer, AdminError>>),
+    /// Make a cluster of this level.
+    Init(Level, oneshot::Sender<Result<InitAnswer, AdminError>>),
     /// Enter one.
     Join {
         /// Whom to ask.
@@ -45,9 +48,14 @@ pub enum Order {
         /// Where the answer goes.
         reply: WithdrawReply,
     },
+    /// Rebuild the cluster, from this backup or from this node's replica.
+    Recover(Option<Box<Backup>>, RecoverReply),
     /// End, so that the guard starts the program that is on disk now.
     RestartWorker(oneshot::Sender<Result<(), AdminError>>),
 }
+
+/// Where the answer to a recovery goes.
+pub type RecoverReply = oneshot::Sender<Result<RecoverAnswer, AdminError>>;
 
 /// Where the answer to a withdrawal goes.
 pub type WithdrawReply = oneshot::Sender<Result<WithdrawAnswer, AdminError>>;
@@ -58,6 +66,8 @@ pub enum Entered {
     Made(InitAnswer, oneshot::Sender<Result<InitAnswer, AdminError>>),
     /// It joined one.
     Joined(JoinAnswer, oneshot::Sender<Result<JoinAnswer, AdminError>>),
+    /// It recovered one from a backup.
+    Recovered(RecoverAnswer, RecoverReply),
 }
 
 impl Entered {
@@ -80,6 +90,7 @@ impl Entered {
         match self {
             Entered::Made(founded, reply) => drop(reply.send(seen.map(|()| founded))),
             Entered::Joined(membership, reply) => drop(reply.send(seen.map(|()| membership))),
+            Entered::Recovered(answer, reply) => drop(reply.send(seen.map(|()| answer))),
         }
     }
 }
@@ -116,7 +127,9 @@ pub enum Inside {
         /// Where the answer goes.
         reply: WithdrawReply,
     },
-    /// This worker is to end; it was answered.
+    /// The cluster is to be recovered.
+    Recover(Option<Box<Backup>>, RecoverReply),
+    /// This worker ends; it was answered.
     End,
 }
 
@@ -142,7 +155,7 @@ pub async fn outside(
         };
         // The API may have given up meanwhile; what was done is done.
         match order {
-            Order::Init(reply) => match init(config).await {
+            Order::Init(level, reply) => match init(config, level).await {
                 Ok((identity, founded)) => return Some((identity, Entered::Made(founded, reply))),
                 Err(error) => drop(reply.send(Err(error))),
             },
@@ -151,6 +164,10 @@ pub async fn outside(
                     let membership = membership(&identity);
                     return Some((identity, Entered::Joined(membership, reply)));
                 }
+                Err(error) => drop(reply.send(Err(error))),
+            },
+            Order::Recover(backup, reply) => match recover_outside(config, backup.map(|backup| *backup)).await {
+                Ok((identity, answer)) => return Some((identity, Entered::Recovered(answer, reply))),
                 Err(error) => drop(reply.send(Err(error))),
             },
             Order::Leave { reply, .. } => {
@@ -170,13 +187,14 @@ pub fn inside(order: Order, identity: &NodeIdentity) -> Inside {
     let already = || AdminError::InCluster(identity.cluster_id.clone());
     match order {
         Order::Leave { how, reply } => return Inside::Leave { how, reply },
+        Order::Recover(backup, reply) => return Inside::Recover(backup, reply),
         Order::Withdraw { reply } => return Inside::Withdraw { reply },
         Order::RestartWorker(reply) => {
             ends(reply);
             return Inside::End;
         }
         Order::Join { seeds, token: Some(token), reply } => return Inside::Refresh { seeds, token, reply },
-        Order::Init(reply) => drop(reply.send(Err(already()))),
+        Order::Init(_, reply) => drop(reply.send(Err(already()))),
         Order::Join { token: None, reply, .. } => drop(reply.send(Err(already()))),
     }
     Inside::Answered
@@ -191,7 +209,9 @@ pub enum NotStartedYet {
         /// Where the answer goes.
         reply: WithdrawReply,
     },
-    /// This worker is to end; it was answered.
+    /// The cluster is to be recovered.
+    Recover(Option<Box<Backup>>, RecoverReply),
+    /// This worker ends; it was answered.
     End,
 }
 
@@ -200,9 +220,10 @@ pub fn not_started(order: Order, why: &str) -> NotStartedYet {
     let error = AdminError::NotStarted(why.to_owned());
     // Who asked may have given up.
     match order {
-        Order::Init(reply) => drop(reply.send(Err(error))),
+        Order::Init(_, reply) => drop(reply.send(Err(error))),
         Order::Join { reply, .. } => drop(reply.send(Err(error))),
         Order::Leave { reply, .. } => drop(reply.send(Err(error))),
+        Order::Recover(backup, reply) => return NotStartedYet::Recover(backup, reply),
         Order::Withdraw { reply } => return NotStartedYet::Withdraw { reply },
         Order::RestartWorker(reply) => {
             ends(reply);
@@ -217,7 +238,7 @@ pub fn membership(identity: &NodeIdentity) -> JoinAnswer {
     JoinAnswer { cluster_id: identity.cluster_id.clone(), node: identity.name.clone() }
 }
 
-async fn init(config: &AgentConfig) -> Result<(NodeIdentity, InitAnswer), AdminError> {
+async fn init(config: &AgentConfig, level: Level) -> Result<(NodeIdentity, InitAnswer), AdminError> {
     members::external(config).map_err(AdminError::Invalid)?;
     let settings = InitSettings {
         data_dir: config.data_dir.clone(),
@@ -227,6 +248,7 @@ async fn init(config: &AgentConfig) -> Result<(NodeIdentity, InitAnswer), AdminE
         zone: config.zone.clone(),
         timing: config.timing,
         external: config.tls.is_some(),
+        level,
     };
     let made = members::init(settings).await.map_err(|error| AdminError::Refused(with_sources(&error)))?;
     let token = made.token.map(|(secret, token)| TokenMade { token: secret.text(), status: token_status(&secret, &token) });

@@ -8,6 +8,7 @@ pub fn refused(error: ProposeError) -> AdminError {
         ProposeError::Refused(refusal) => refusal.into(),
         // It says how long it is, and how long it may be.
         ProposeError::TooLong(_) => AdminError::Invalid(with_sources(&error)),
+        ProposeError::NeedsLevel(_) => AdminError::Refused(error.to_string()),
         ProposeError::NotSeen => AdminError::Timeout(error.to_string()),
         other => AdminError::NoQuorum(with_sources(&other)),
     }

@@ -3,7 +3,7 @@
 use super::{
     member_error::MemberError,
     orders::{self, Inside, Order},
-    projections,
+    projections, recovery_task,
     refusals::{refused, wrong},
     withdraw_task::put_back,
 };
@@ -16,6 +16,7 @@ use crate::{
     guard::GuardHandle,
     link::{io::files, token::JoinToken},
     members::{ClusterMember, NodeIdentity, removal_check::RemovalCheck},
+    raft::Replacement,
     reconcile::ReconcileReport,
     tasks::Tasks,
 };
@@ -82,6 +83,8 @@ pub struct Running {
     pub(super) guard: GuardHandle,
     pub(super) key_files: Arc<Mutex<()>>,
     pub(super) renew_now: Arc<Notify>,
+    /// A log that is to replace this node's; see `replica_task`.
+    pub(super) replacements: mpsc::Receiver<Replacement>,
     /// See [`Wires::ending`](super::wires::Wires::ending).
     pub(super) ending: CancellationToken,
     pub(super) shutdown: CancellationToken,
@@ -108,6 +111,12 @@ impl Running {
                 () = stop.cancelled() => break Ok(Ended::Stopped),
                 fault = self.cluster.raft().failed() => break Err(fault.into()),
                 fault = self.tasks.failed() => break Err(fault.into()),
+                Some(replacement) = self.replacements.recv() => {
+                    self.stop_tasks().await;
+                    self.cluster.raft().replace_log(&self.config.data_dir, &replacement)?;
+                    // The guard starts the next worker, on the new log.
+                    return Ok(Ended::Stopped);
+                }
                 order = orders.recv() => order,
             };
             let Some(order) = order else { break Ok(Ended::Stopped) };
@@ -117,6 +126,17 @@ impl Running {
                     // The API may have given up meanwhile; what was done is done.
                     let refreshed = self.refresh(seeds, &token).await;
                     let _ = reply.send(refreshed.map(|()| orders::membership(&self.identity)));
+                }
+                Inside::Recover(backup, reply) => {
+                    let (view, backup) = (self.view.borrow().clone(), backup.map(|backup| *backup));
+                    match recovery_task::prepare_inside(&self.config, self.cluster.raft(), &view, backup).await {
+                        Ok(recovery) => {
+                            self.stop_tasks().await;
+                            let _ = reply.send(recovery_task::write(&recovery, &self.config).map(|(_, answer)| answer));
+                            return Ok(Ended::Stopped);
+                        }
+                        Err(error) => drop(reply.send(Err(error))),
+                    }
                 }
                 Inside::End => break Ok(Ended::Stopped),
                 Inside::Withdraw { reply } => {

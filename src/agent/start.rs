@@ -10,6 +10,7 @@ use super::{
     parcel_task,
     refill_task::Refill,
     relocation_task::Relocation,
+    replica_task::ReplicaWatch,
     running::{ReconcileTask, Running},
     verdict_task,
     wires::Wires,
@@ -29,7 +30,7 @@ use crate::{
     in_path::{self, Asker},
     kernel::io::Linux,
     link::{node_key::NodeKey, parcel::Mailbox, tls::Credentials},
-    members::{ClusterMember, NodeIdentity, address_task, renewal_task::Renewal, rotation_task},
+    members::{ClusterMember, NodeIdentity, address_task, expiry_task, renewal_task::Renewal, rotation_task},
     model::{NodeName, Role},
     neighbours::{self, NeighbourInputs},
     reconcile::{self, Owned, ReconcileNews},
@@ -41,7 +42,7 @@ use std::{
     sync::Arc,
 };
 use tokio::{
-    sync::{Mutex, Notify, watch},
+    sync::{Mutex, Notify, mpsc, watch},
     time::Instant,
 };
 use tokio_util::sync::CancellationToken;
@@ -78,6 +79,10 @@ impl Parts {
         self.start_membership(&wires);
         let (raft, view) = (self.cluster.raft(), &wires.view.1);
         self.run("verdicts", |stop| verdict_task::run(raft.clone(), view.clone(), observers.clone(), stop));
+        // The task sends one log and ends.
+        let (replace, replacements) = mpsc::channel(1);
+        let replica = ReplicaWatch { raft: raft.clone(), view: view.clone(), replica: wires.replica.0.clone(), replace };
+        self.run("replica", |stop| replica.run(stop));
         self.start_fan_out(&wires, observers);
         let Self {
             config, identity, cluster, key_files, renew_now, data_plane, owned, guard, withdrawn, tasks, shutdown, ..
@@ -88,7 +93,21 @@ impl Parts {
         // Nothing is put in place on a node that is out of service.
         let running = (!*withdrawn.borrow()).then(|| tasks.spawn("reconcile", &stop, reconcile));
         let (view, kernel, ending) = (wires.view.1, ReconcileTask { running, stop, report }, wires.ending);
-        Running { config, identity, cluster, view, kernel, withdrawn, tasks, guard, key_files, renew_now, ending, shutdown }
+        Running {
+            config,
+            identity,
+            cluster,
+            view,
+            kernel,
+            withdrawn,
+            tasks,
+            guard,
+            key_files,
+            renew_now,
+            replacements,
+            ending,
+            shutdown,
+        }
     }
 
     /// Runs one task, which is given the token that tells it to end.
@@ -196,6 +215,7 @@ impl Parts {
     fn start_membership(&self, wires: &Wires) {
         let (config, raft) = (&self.config, self.cluster.raft());
         self.run("address update", |stop| address_task::run(config.clone(), raft.clone(), stop));
+        self.run("server expiry", |stop| expiry_task::run(raft.clone(), stop));
         let view = wires.view.1.clone();
         self.run("rotation", |stop| rotation_task::run(config.node.clone(), raft.clone(), view, stop));
         let renewal = Renewal {
@@ -232,6 +252,7 @@ impl Parts {
             refilled: wires.refilled.1.clone(),
             moved_off: wires.vips.moved_off.subscribe(),
             holds: wires.holds.1.clone(),
+            replica: wires.replica.1.clone(),
         };
         let sinks = Sinks {
             live: self.live.clone(),

@@ -4,6 +4,7 @@ use super::{
     member::{Member, Stage},
     member_error::MemberError,
     orders::{self, NotStartedYet, Order},
+    recovery_task::recover_outside,
     withdraw_task,
 };
 use crate::{
@@ -134,6 +135,11 @@ impl<'a> Waiting<'a> {
                 NotStartedYet::Withdraw { reply } => {
                     // Who asked may have given up; what was done is done.
                     let _ = reply.send(withdraw_task::not_started(self.config, &guard.handle, withdrawn).await);
+                }
+                NotStartedYet::Recover(backup, reply) => {
+                    let recovered = recover_outside(self.config, backup.map(|backup| *backup)).await;
+                    let _ = reply.send(recovered.map(|(_, answer)| answer));
+                    break;
                 }
                 NotStartedYet::End => return Ok(Next::End),
             }

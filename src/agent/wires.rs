@@ -1,6 +1,6 @@
 //! The channels between a member's tasks, and what is on them before anything has happened.
 
-use super::{hearings::Hearings, machine_task::Machine, own_vips_task::OwnVips, projections};
+use super::{hearings::Hearings, machine_task::Machine, own_vips_task::OwnVips, projections, replica_task::Replica};
 use crate::{
     config::AgentConfig,
     events::{EventLog, HandedOver, Troubles},
@@ -41,6 +41,7 @@ pub struct Wires {
     pub seeds: Wire<BTreeSet<SocketAddr>>,
     pub speakers: Wire<Arc<PeerKeys>>,
     pub holds: Wire<KeyInventory>,
+    pub replica: Wire<Replica>,
     pub troubles: Wire<Vec<String>>,
     pub health: Wire<HealthInputs>,
     pub reconcile: Wire<ReconcileInputs>,
@@ -113,6 +114,7 @@ impl Wires {
             seeds: watch::channel(config.seeds.iter().copied().collect()),
             speakers: watch::channel(speakers),
             holds: watch::channel(KeyInventory::default()),
+            replica: watch::channel(Replica::default()),
             troubles: watch::channel(Vec::new()),
             health: watch::channel(HealthInputs::default()),
             reconcile: watch::channel(inputs),

@@ -3,6 +3,7 @@
 use super::{
     error::AdminError,
     ipvs::{NodeIpvs, NodeTable, NodeZeroed, ZeroRequest},
+    lifecycle::{BackupAnswer, FinishAnswer, RecoverAnswer, UpgradeStatus},
     maintenance::{MaintenanceAnswer, MaintenanceList, MaintenanceRequest},
     message::{
         IdentityMade, IdentityRequest, IdentityStatus, InitAnswer, JoinAnswer, LeaveRequest, TokenMade, TokenRequest,
@@ -15,7 +16,8 @@ use crate::{
     base::shared::Shared,
     events::EventHistory,
     kernel::listing::WantedConnections,
-    model::{IdentityName, NodeName, Roles, ServiceName, TokenId, VipName},
+    members::Backup,
+    model::{IdentityName, Level, NodeName, Roles, ServiceName, TokenId, VipName},
     rules::{RuleSet, Warning},
     verify::Verification,
 };
@@ -36,9 +38,9 @@ pub struct ApplyOutcome {
 ///
 /// Reads (`status`, `rules`) are dropped when their client goes away or the deadline passes. Changes are not: the server runs them one at a time,
 /// each in a task of its own, to their end, whether the client waits or not. Each must end by itself; the server aborts it after twice its deadline.
-pub trait Admin: RulesAdmin + ServersAdmin + VipsAdmin + MembersAdmin + SecurityAdmin + MachinesAdmin {}
+pub trait Admin: RulesAdmin + ServersAdmin + VipsAdmin + MembersAdmin + SecurityAdmin + MachinesAdmin + LifecycleAdmin {}
 
-impl<A: RulesAdmin + ServersAdmin + VipsAdmin + MembersAdmin + SecurityAdmin + MachinesAdmin> Admin for A {}
+impl<A: RulesAdmin + ServersAdmin + VipsAdmin + MembersAdmin + SecurityAdmin + MachinesAdmin + LifecycleAdmin> Admin for A {}
 
 /// The cluster's rules, and what this node knows.
 #[async_trait]
@@ -49,6 +51,11 @@ pub trait RulesAdmin: Send + Sync + 'static {
 
     /// The rules as this node has applied them, and their revision.
     async fn rules(&self) -> Result<(u64, Shared<RuleSet>), AdminError>;
+
+    /// The drains and overrides that are in force beside the rules, one line each.
+    async fn overrides(&self) -> Vec<String> {
+        Vec::new()
+    }
 
     /// Warnings: the parts of a rule set that are legal but probably not meant, as far as this node knows the cluster.
     async fn warnings(&self, rules: &RuleSet) -> Result<Vec<Warning>, AdminError>;
@@ -90,7 +97,7 @@ pub trait VipsAdmin: Send + Sync + 'static {
 #[async_trait]
 pub trait MembersAdmin: Send + Sync + 'static {
     /// Makes a cluster with this node as its first member.
-    async fn init(&self) -> Result<InitAnswer, AdminError>;
+    async fn init(&self, level: Level) -> Result<InitAnswer, AdminError>;
 
     /// Makes this node a member of the cluster that one of `seeds` is in; without seeds, of `agent.toml`'s seeds. `token`: see `link::token`; a node
     /// that is known to the cluster already, or has a certificate of its own PKI, needs none. A member with a token of its own cluster takes on
@@ -116,6 +123,25 @@ pub trait MembersAdmin: Send + Sync + 'static {
 
     /// Gives a node other roles.
     async fn set_roles(&self, name: NodeName, roles: Roles) -> Result<(), AdminError>;
+}
+
+/// Upgrade, backup and recovery.
+#[async_trait]
+pub trait LifecycleAdmin: Send + Sync + 'static {
+    /// The cluster's level; `None` without a running member.
+    fn level(&self) -> Option<Level>;
+
+    /// The cluster's level, and what each member supports.
+    async fn upgrade_status(&self) -> Result<UpgradeStatus, AdminError>;
+
+    /// Raises the cluster's level to this build's, unless a member blocks that.
+    async fn finish_upgrade(&self) -> Result<FinishAnswer, AdminError>;
+
+    /// The replicated state and the CA's keys.
+    async fn backup(&self) -> Result<BackupAnswer, AdminError>;
+
+    /// Makes this node the only voter of its cluster, or of the backup's.
+    async fn recover(&self, backup: Option<Backup>) -> Result<RecoverAnswer, AdminError>;
 }
 
 /// What the nodes' machines are like. Each of them is asked.

@@ -9,6 +9,7 @@ pub use error::ClientError;
 use super::{
     CHANGE_DEADLINE, JOIN_DEADLINE, READ_DEADLINE, for_text,
     ipvs::{NodeIpvs, NodeTable, NodeZeroed, ZeroRequest},
+    lifecycle::{BackupAnswer, FinishAnswer, RecoverAnswer, RecoverRequest, UpgradeStatus},
     maintenance::{MaintenanceAnswer, MaintenanceList, MaintenanceRequest},
     message::{
         ApplyAnswer, ApplyRequest, IdentityMade, IdentityRequest, IdentityStatus, InitAnswer, InitRequest, JoinAnswer, JoinOrder,
@@ -170,6 +171,26 @@ impl Client {
     /// Has the worker replaced by a new one.
     pub async fn restart_worker(&self) -> Result<(), ClientError> {
         self.order(Method::POST, "/v1/restart-worker", &(), CHANGE_DEADLINE).await
+    }
+
+    /// The cluster's level, and what each member supports.
+    pub async fn upgrade_status(&self) -> Result<UpgradeStatus, ClientError> {
+        self.get("/v1/upgrade").await
+    }
+
+    /// Raises the cluster's level.
+    pub async fn finish_upgrade(&self) -> Result<FinishAnswer, ClientError> {
+        self.send(Method::POST, "/v1/upgrade/finish", &(), CHANGE_DEADLINE).await
+    }
+
+    /// A backup of the cluster.
+    pub async fn backup(&self) -> Result<BackupAnswer, ClientError> {
+        self.look("/v1/backup", None).await
+    }
+
+    /// Recovers the cluster on this node.
+    pub async fn recover(&self, request: &RecoverRequest) -> Result<RecoverAnswer, ClientError> {
+        self.send(Method::POST, "/v1/recover", request, JOIN_DEADLINE).await
     }
 
     /// The valid join tokens.

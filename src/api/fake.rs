@@ -1,5 +1,6 @@
 //! An agent for tests: rules, members, tokens and identities in memory, with a real CA; no cluster behind it.
 
+mod lifecycle;
 mod vips;
 
 use super::{
@@ -174,7 +175,7 @@ impl ServersAdmin for Fake {
 
 #[async_trait]
 impl MembersAdmin for Fake {
-    async fn init(&self) -> Result<InitAnswer, AdminError> {
+    async fn init(&self, _level: crate::model::Level) -> Result<InitAnswer, AdminError> {
         if !self.outside {
             return Err(AdminError::InCluster("c1".to_owned()));
         }

@@ -1,9 +1,10 @@
 //! The formats in which two builds of the program must agree to work together.
 
-use crate::{guard::protocol::GUARD_CHANNEL, link::datagram, peers::hello::PROTOCOL_VERSION, raft};
+use crate::{guard::protocol::GUARD_CHANNEL, link::datagram, model::Level, peers::hello::PROTOCOL_VERSION, raft};
 use serde::{Deserialize, Serialize};
 
-/// The version of each format.
+/// The version of each format. The `preinst` of version 0.1.0 compares this as text, so that it
+/// allows a downgrade exactly while the cluster is at level 1: never add or reorder a field.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Formats {
     /// Connections between nodes.
@@ -19,15 +20,26 @@ pub struct Formats {
 }
 
 impl Formats {
-    /// This program's.
+    /// This program's at level 1.
     pub fn this() -> Self {
+        Self::at(Level::FIRST)
+    }
+
+    /// This program's in a cluster of `level`.
+    pub fn at(level: Level) -> Self {
         Self {
-            peers: PROTOCOL_VERSION,
+            peers: level.format(PROTOCOL_VERSION),
             datagrams: datagram::VERSION,
-            raft_log: raft::LOG_FORMAT,
-            snapshot: raft::SNAPSHOT_VERSION,
+            raft_log: raft::log_format_at(level),
+            snapshot: level.format(raft::SNAPSHOT_VERSION),
             guard_channel: GUARD_CHANNEL,
         }
+    }
+
+    /// Like [`Formats::apart`], from the nearest of this program's levels.
+    pub fn unsupported(&self) -> Vec<String> {
+        let each = (Level::FIRST.0..=Level::MAX.0).map(|level| Self::at(Level(level)).apart(self));
+        each.min_by_key(Vec::len).unwrap_or_default()
     }
 
     /// What nodes of both builds would not understand of each other, or of their own disks, in words. Empty: they work together.
@@ -47,6 +59,14 @@ impl Formats {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_level_up_to_this_builds_is_supported() {
+        let first = serde_json::to_string(&Formats::this()).unwrap();
+        assert!(first.starts_with(r#"{"peers":19,"datagrams":6,"raft_log":15,"snapshot":14,"guard_channel":"#), "{first}");
+        assert_eq!([Level::FIRST, Level::MAX].map(|level| Formats::at(level).unsupported().len()), [0, 0]);
+        assert_eq!(Formats::at(Level(Level::MAX.0 + 1)).unsupported().len(), 3);
+    }
 
     #[test]
     fn what_two_builds_do_not_share_is_named_and_the_guard_channel_is_each_nodes_own() {

@@ -3,7 +3,7 @@
 use super::formats::Formats;
 use crate::{
     base::build,
-    model::{Access, Fingerprint, IdentityName, NodeName, Roles, ServiceName, TokenId},
+    model::{Access, Fingerprint, IdentityName, Level, NodeName, Roles, ServiceName, TokenId},
     rules::{Difference, Warning},
 };
 use serde::{Deserialize, Serialize};
@@ -101,10 +101,14 @@ pub struct ApplyAnswer {
     pub notes: Vec<String>,
 }
 
-/// Asks to make a new cluster. It has no fields yet: name, roles and timing are `agent.toml`'s.
+/// Asks to make a new cluster. Name, roles and timing are `agent.toml`'s.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct InitRequest {}
+pub struct InitRequest {
+    /// The level to begin at; by default the highest of this build.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub level: Option<Level>,
+}
 
 /// Asks to join a cluster. Debug does not show the token.
 #[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -249,18 +253,39 @@ pub struct JoinAnswer {
 pub struct Version {
     /// See [`build::version`].
     pub version: String,
-    /// The formats that it speaks; `None` from agents that do not tell.
+    /// The formats that are in force, which depend on `level`; `None` from agents that do not tell.
     #[serde(default)]
     pub formats: Option<Formats>,
     /// The process that answers, by which a worker is told from its successor; `None` from agents that do not tell.
     #[serde(default)]
     pub pid: Option<u32>,
+    /// See [`build::commit`].
+    #[serde(default)]
+    pub commit: Option<String>,
+    /// The highest level that it supports.
+    #[serde(default)]
+    pub max_level: Level,
+    /// The level of its cluster; `None` without a running member, and from version 0.1.0.
+    #[serde(default)]
+    pub level: Option<Level>,
 }
 
 impl Version {
     /// This program's.
     pub fn this() -> Self {
-        Self { version: build::version().to_owned(), formats: Some(Formats::this()), pid: Some(std::process::id()) }
+        Self::running_at(None)
+    }
+
+    /// This program's, as an agent in a cluster of `level`.
+    pub fn running_at(level: Option<Level>) -> Self {
+        Self {
+            version: build::version().to_owned(),
+            formats: Some(Formats::at(level.unwrap_or_default())),
+            pid: Some(std::process::id()),
+            commit: build::commit().map(str::to_owned),
+            max_level: Level::MAX,
+            level,
+        }
     }
 }
 

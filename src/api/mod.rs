@@ -11,6 +11,7 @@
 //! | `GET /v1/events?since_unix_ms=N` | | [`EventHistory`](crate::events::EventHistory): what has happened, of all members that are heard | all |
 //! | `GET /v1/maintenance` | | [`MaintenanceList`]: servers that are drained, disabled or have another weight, with their connections | all |
 //! | `GET /v1/next-holder?group=NAME` | | [`NextHolder`], or `null`: nobody could take the VIP group, or connections cannot be counted soon | all |
+//! | `GET /v1/upgrade` | | [`UpgradeStatus`] | all |
 //! | `POST /v1/plan` | [`PlanRequest`] | [`PlanAnswer`] | all |
 //! | `POST /v1/apply` | [`ApplyRequest`] | [`ApplyAnswer`] | admin |
 //! | `POST /v1/ipvs/zero` | [`ZeroRequest`] | list of [`NodeZeroed`] | admin |
@@ -28,6 +29,9 @@
 //! | `GET /v1/identities` | | list of [`IdentityStatus`] | admin |
 //! | `POST /v1/identities` | [`IdentityRequest`] | [`IdentityMade`] | admin |
 //! | `DELETE /v1/identities/NAME` | | `{}` | admin |
+//! | `POST /v1/upgrade/finish` | | [`FinishAnswer`] | admin |
+//! | `GET /v1/backup` | | [`BackupAnswer`], which holds the CA's key | nobody |
+//! | `POST /v1/recover` | [`RecoverRequest`] | [`RecoverAnswer`] | nobody |
 //! | `POST /v1/init` | [`InitRequest`] | [`InitAnswer`] | nobody |
 //! | `POST /v1/join` | [`JoinOrder`] | [`JoinAnswer`] | nobody |
 //! | `POST /v1/leave` | [`LeaveRequest`] or `null` | `{}` | nobody |
@@ -35,7 +39,7 @@
 //! | `POST /v1/restart-worker` | | `{}`: about to end, see `pid` of [`Version`] | nobody |
 //!
 //! Errors are an [`ErrorBody`]: 400 not understood, 401 no certificate, 403 not with this certificate, 404/405 no such request, 409 refused by the
-//! cluster's state, 413 too long, 422 an invalid file or value, 424 the member has not started, 428 a `leave` that wants `confirmed`, 500 the agent's
+//! cluster's state, 413 too long, 422 an invalid file or value, 424 the member has not started, 428 a `leave` or `recover` that wants `confirmed`, 500 the agent's
 //! own fault, 502 no seed answered, 503 no quorum or another change is under way, 504 no answer in time.
 
 mod access;
@@ -48,6 +52,7 @@ mod failure;
 pub(crate) mod fake;
 mod formats;
 mod ipvs;
+mod lifecycle;
 mod maintenance;
 mod message;
 mod remote;
@@ -58,11 +63,14 @@ pub mod status;
 mod switchover;
 
 pub use access::{Authoriser, RemoteAdmin};
-pub use admin::{Admin, ApplyOutcome, MachinesAdmin, MembersAdmin, RulesAdmin, SecurityAdmin, ServersAdmin, VipsAdmin};
+pub use admin::{
+    Admin, ApplyOutcome, LifecycleAdmin, MachinesAdmin, MembersAdmin, RulesAdmin, SecurityAdmin, ServersAdmin, VipsAdmin,
+};
 pub use client::{Client, ClientError, RemoteAgent};
 pub use error::AdminError;
 pub use formats::Formats;
 pub use ipvs::{NodeIpvs, NodeTable, NodeZeroed, WhichIpvs, ZeroRequest};
+pub use lifecycle::{BackupAnswer, FinishAnswer, NodeVersion, RecoverAnswer, RecoverRequest, UpgradeStatus};
 pub use maintenance::{
     MaintainedServer, MaintenanceAnswer, MaintenanceList, MaintenanceRequest, MaintenanceStatus, ServerOfService,
 };
@@ -100,6 +108,8 @@ const SWITCHOVER_DEADLINE: Duration = Duration::from_secs(60);
 const LONGEST_MOVE_S: u64 = 2;
 /// Joining asks seeds again and again, and may wait for a snapshot.
 pub const JOIN_DEADLINE: Duration = Duration::from_secs(90);
+/// Begins each comment of an export that names something which the file leaves out.
+pub const LEFT_OUT: &str = "# not in this file: ";
 /// HTTP status of a `leave` that wants `confirmed` first.
 pub const UNCONFIRMED: u16 = 428;
 /// Lifetime of a join token, in seconds: a minute to 30 days.

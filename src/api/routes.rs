@@ -1,10 +1,11 @@
 //! The routes: decodes requests, checks their values, calls the [`Admin`], encodes answers.
 
+mod lifecycle;
 mod machines;
 mod vips;
 
 use super::{
-    Admin, AdminError, ApplyOutcome, CHANGE_DEADLINE, IDENTITY_TTL_S, JOIN_DEADLINE, MAX_REQUEST_BYTES, READ_DEADLINE,
+    Admin, AdminError, ApplyOutcome, CHANGE_DEADLINE, IDENTITY_TTL_S, JOIN_DEADLINE, LEFT_OUT, MAX_REQUEST_BYTES, READ_DEADLINE,
     TOKEN_TTL_S, TOKEN_USES,
     access::{RequestOrigin, Requester, RouteAccess, admit, check},
     failure::FailureResponse,
@@ -20,7 +21,7 @@ use crate::{
     base::shared::Shared,
     config::{Problems, cluster},
     events::EventHistory,
-    model::{IdentityName, NodeName, Roles, TokenId},
+    model::{IdentityName, Level, NodeName, Roles, TokenId},
     rules::{Difference, RuleSet, diff},
 };
 use axum::{
@@ -62,6 +63,7 @@ impl Api {
             .route("/v1/verify", get(machines::verify))
             .route("/v1/ipvs", get(machines::ipvs))
             .route("/v1/ipvs/state", get(machines::ipvs_state))
+            .route("/v1/upgrade", get(lifecycle::upgrade_status))
             .route("/v1/events", get(events))
             .route("/v1/maintenance", get(maintained))
             .route("/v1/next-holder", get(vips::next_holder))
@@ -81,6 +83,7 @@ impl Api {
             .route("/v1/nodes/{name}", delete(remove_node))
             .route("/v1/nodes/{name}/allow", post(allow_node))
             .route("/v1/nodes/{name}/roles", put(set_roles))
+            .route("/v1/upgrade/finish", post(lifecycle::finish_upgrade))
             .route("/v1/keys/rotate", post(rotate_keys))
             .route("/v1/ca/rotate", post(rotate_authority))
             .route("/v1/identities", post(make_identity))
@@ -90,6 +93,8 @@ impl Api {
             .route("/v1/init", post(init))
             .route("/v1/join", post(join))
             .route("/v1/leave", post(leave))
+            .route("/v1/backup", get(lifecycle::backup))
+            .route("/v1/recover", post(lifecycle::recover))
             .route("/v1/withdraw", post(withdraw))
             .route("/v1/restart-worker", post(restart_worker))
             .route_layer(from_fn_with_state(RouteAccess::Here, check));
@@ -147,8 +152,8 @@ type UrlQuery<T> = Result<Query<T>, QueryRejection>;
 /// `{}`.
 type EmptyAnswer = Result<Json<serde_json::Value>, FailureResponse>;
 
-async fn version() -> Json<Version> {
-    Json(Version::this())
+async fn version(State(api): State<Api>) -> Json<Version> {
+    Json(Version::running_at(api.admin.level()))
 }
 
 async fn status(State(api): State<Api>, which: UrlQuery<WhichService>) -> Result<Json<Status>, FailureResponse> {
@@ -186,7 +191,8 @@ async fn export_rules(State(api): State<Api>, Extension(who): Extension<Requeste
         rules.hide_secrets();
     }
     let nothing = if rules.vips.is_empty() { "# no rules: `lvs-agent apply` takes this file with --prune only\n" } else { "" };
-    Ok(format!("# lvs-agent cluster file, exported at revision {revision}\n{nothing}\n{}", cluster::to_toml(&rules)))
+    let left_out: String = api.admin.overrides().await.iter().map(|line| format!("{LEFT_OUT}{line}\n")).collect();
+    Ok(format!("# lvs-agent cluster file, exported at revision {revision}\n{nothing}{left_out}\n{}", cluster::to_toml(&rules)))
 }
 
 async fn plan(State(api): State<Api>, body: JsonBody<PlanRequest>) -> Result<Response, FailureResponse> {
@@ -222,9 +228,10 @@ async fn notes(api: &Api, of_rules: Option<String>) -> Result<Vec<String>, Admin
 }
 
 async fn init(State(api): State<Api>, body: JsonBody<InitRequest>) -> Result<Json<InitAnswer>, FailureResponse> {
-    let Json(InitRequest {}) = body?;
+    let level = body?.level.unwrap_or(Level::MAX);
+    within("level", level, &(Level::FIRST..=Level::MAX))?;
     let admin = api.admin.clone();
-    api.change(CHANGE_DEADLINE, async move { admin.init().await }).await.map(Json)
+    api.change(CHANGE_DEADLINE, async move { admin.init(level).await }).await.map(Json)
 }
 
 async fn join(State(api): State<Api>, body: JsonBody<JoinOrder>) -> Result<Json<JoinAnswer>, FailureResponse> {

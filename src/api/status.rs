@@ -3,7 +3,7 @@
 use super::error::AdminError;
 use crate::{
     base::build,
-    model::{Fingerprint, KeyId, NodeName, Roles, VipName, ZoneName},
+    model::{Fingerprint, KeyId, Level, NodeName, Roles, VipName, ZoneName},
 };
 use serde::{Deserialize, Serialize};
 use std::{
@@ -94,6 +94,9 @@ pub struct ClusterStatus {
     pub voters: Vec<NodeName>,
     /// A leader is known that has a majority behind it: changes are possible.
     pub quorum: bool,
+    /// Its compatibility level; see `lvs-agent upgrade status`.
+    #[serde(default)]
+    pub level: Level,
     /// Gossip keys, CA, what of them is being replaced.
     pub security: SecurityStatus,
 }
@@ -146,6 +149,12 @@ pub struct NodeStatus {
     /// Since when an administrator keeps it empty (`lvs-agent maintenance on`), in Unix seconds.
     #[serde(default)]
     pub maintenance_since_unix_s: Option<u64>,
+    /// The last log entry that it has applied, as of some seconds ago; `None` from version 0.1.0.
+    #[serde(default)]
+    pub applied_index: Option<u64>,
+    /// The hash of its state at that entry; `None` while the state keeps changing.
+    #[serde(default)]
+    pub state_hash: Option<String>,
 }
 
 /// How a group's holder is found.

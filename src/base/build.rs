@@ -11,6 +11,11 @@ const VERSION: &str = match option_env!("LVS_AGENT_VERSION") {
 // It stands in tables, in gossip and in names of packages.
 const _: () = assert!(!VERSION.is_empty() && VERSION.len() <= 64);
 
+/// The commit that this program was built from, if the build knew it.
+pub fn commit() -> Option<&'static str> {
+    option_env!("LVS_AGENT_COMMIT").filter(|commit| !commit.is_empty())
+}
+
 /// The version of this program.
 ///
 /// An optimising compiler would write short texts into its instructions, in pieces. This one stays whole, so that the scenario `upgrade` can

@@ -4,6 +4,8 @@ mod configure;
 mod events;
 mod help;
 mod ipvs;
+mod lifecycle;
+mod membership;
 mod moves;
 mod realserver;
 mod security;
@@ -12,16 +14,18 @@ mod servers;
 pub use configure::ConfigureArgs;
 pub use events::{EventsArgs, Since};
 pub use ipvs::{IpvsCommand, IpvsListArgs, IpvsRestoreArgs, IpvsServiceArgs, IpvsZeroArgs};
+pub use lifecycle::{BackupArgs, RecoverArgs, UpgradeCommand};
+pub use membership::{InitArgs, JoinArgs, LeaveArgs, RestartArgs, TokenText};
 pub use moves::{MaintenanceArgs, MaintenanceSwitch, SwitchoverArgs, WithdrawArgs};
 pub use realserver::RealserverScriptArgs;
 pub use security::{
-    CaCommand, IdentityCommand, IdentityCreateArgs, KeysCommand, NodeCommand, RotateArgs, TokenCommand, TokenCreateArgs,
+    CaCommand, IdentityCommand, IdentityCreateArgs, KeysCommand, NodeCommand, NodeRemoveArgs, RotateArgs, TokenCommand,
+    TokenCreateArgs,
 };
 pub use servers::{CheckArgs, DrainArgs, ExplainArgs, ServersArgs, WeightArgs};
 
 use crate::{
     base::build,
-    config::value::node_address,
     model::{NodeName, ServiceName},
 };
 use clap::{Args as ClapArgs, Parser, Subcommand, ValueEnum};
@@ -31,9 +35,10 @@ use help::{
     LEAVE_HELP, NODE_HELP, PLAN_HELP, REALSERVER_SCRIPT_HELP, RESTART_HELP, RUN_HELP, STATUS_HELP, TOKEN_HELP, VERIFY_HELP,
     VERSION_HELP,
 };
+use lifecycle::{BACKUP_HELP, RECOVER_HELP, UPGRADE_HELP};
 use moves::{MAINTENANCE_HELP, SWITCHOVER_HELP, WITHDRAW_HELP};
 use servers::{CHECK_HELP, DISABLE_HELP, DRAIN_HELP, ENABLE_HELP, EXPLAIN_HELP, WEIGHT_HELP};
-use std::{ffi::OsString, fmt, net::SocketAddr, path::PathBuf, str::FromStr, time::Duration};
+use std::{ffi::OsString, path::PathBuf, time::Duration};
 
 /// What all commands have in common stands under this in their help, after their own options.
 const WHICH_AGENT: &str = "Which agent";
@@ -113,6 +118,15 @@ pub enum CliCommand {
     /// Restart this node's agent so that no request fails, for example after an upgrade.
     #[command(after_help = RESTART_HELP)]
     Restart(RestartArgs),
+    /// Show how far an upgrade has come, or finish it.
+    #[command(subcommand, after_help = UPGRADE_HELP)]
+    Upgrade(UpgradeCommand),
+    /// Save everything that is needed to rebuild the cluster.
+    #[command(after_help = BACKUP_HELP)]
+    Backup(BackupArgs),
+    /// Restore a cluster that has lost its majority, or all its directors.
+    #[command(after_help = RECOVER_HELP)]
+    Recover(RecoverArgs),
     /// Show the cluster: nodes, VIPs, services, servers, votes.
     #[command(after_help = STATUS_HELP)]
     Status(StatusArgs),
@@ -155,7 +169,7 @@ pub enum CliCommand {
     /// Print a script that makes a machine without an agent a real server.
     #[command(after_help = REALSERVER_SCRIPT_HELP)]
     RealserverScript(RealserverScriptArgs),
-    /// List members, remove one, let one in again, give one other roles.
+    /// List members, remove some, let one in again, give one other roles.
     #[command(subcommand, after_help = NODE_HELP)]
     Node(NodeCommand),
     /// Make, list and revoke join tokens.
@@ -216,79 +230,6 @@ impl Args {
             words.extend(["--log-format".into(), "json".into()]);
         }
         words
-    }
-}
-
-/// Arguments of `init`.
-#[derive(Clone, PartialEq, Eq, Debug, Default, ClapArgs)]
-pub struct InitArgs {
-    /// One JSON object: the cluster, where the others find this node, and a token for them.
-    #[arg(long)]
-    pub json: bool,
-}
-
-/// Arguments of `join`.
-#[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
-pub struct JoinArgs {
-    /// Addresses of members: 10.0.0.11 or 10.0.0.11:7400, several with spaces or commas between.
-    #[arg(value_name = "SEED", value_delimiter = ',', value_parser = node_address)]
-    pub seeds: Vec<SocketAddr>,
-    /// The join token. Other users of this machine can see it here; see --token-file.
-    #[arg(long, env = "LVS_AGENT_TOKEN", hide_env_values = true, value_name = "TOKEN")]
-    pub token: Option<TokenText>,
-    /// Read the join token from this file, `-` for stdin; counts more than --token.
-    #[arg(long, value_name = "FILE")]
-    pub token_file: Option<PathBuf>,
-    /// One JSON object: the cluster, this node, and the rules' revision that it has.
-    #[arg(long)]
-    pub json: bool,
-    /// Give up waiting for the rules after so many seconds; the node goes on by itself.
-    #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u32).range(1..=86_400))]
-    pub timeout: u32,
-}
-
-/// Arguments of `leave`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, ClapArgs)]
-pub struct LeaveArgs {
-    /// Clean up on this machine without asking or telling the cluster: for a cluster that is no more, or will never hear this node again.
-    #[arg(long)]
-    pub force: bool,
-    /// Do not ask, where the cluster ends with this node or loses its last director that is heard.
-    #[arg(long)]
-    pub yes: bool,
-    /// One JSON object: the node, the cluster that it has left, and whether the others were told.
-    #[arg(long)]
-    pub json: bool,
-}
-
-/// Arguments of `restart`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, ClapArgs)]
-pub struct RestartArgs {
-    /// Do not wait for other nodes, and refuse nothing: requests may fail.
-    #[arg(long)]
-    pub force: bool,
-    /// Give up after so many seconds: waiting for the others, and then for each step.
-    #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = clap::value_parser!(u32).range(1..=86_400))]
-    pub timeout: u32,
-    /// One JSON object: the versions before and now, what was restarted, and how long each step took.
-    #[arg(long)]
-    pub json: bool,
-}
-
-/// A join token as it was given, not looked at yet. Debug does not show it.
-#[derive(Clone, PartialEq, Eq)]
-pub struct TokenText(pub String);
-
-impl FromStr for TokenText {
-    type Err = std::convert::Infallible;
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        Ok(Self(text.to_owned()))
-    }
-}
-
-impl fmt::Debug for TokenText {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("(token)")
     }
 }
 

@@ -113,7 +113,7 @@ fn bodies() -> Vec<Target> {
     let mut targets = vec![
         body("api-plan", &[plan]),
         body("api-apply", &[apply]),
-        body("api-init", &[api::InitRequest {}]),
+        body("api-init", &[api::InitRequest::default()]),
         body("api-join", &[join, api::JoinOrder::default()]),
         body("api-token", &[token]),
         body("api-roles", &[api::RolesRequest { roles: sample::roles() }]),
@@ -204,6 +204,8 @@ fn word() -> Vec<u8> {
         kernel: vec!["ip_vs 1.2.1 4096".to_owned()],
         withdrawn: true,
         lacks_scripts: true,
+        build: Default::default(),
+        replica: Default::default(),
         holds: KeyInventory {
             keys: [KeyId(1)].into(),
             authorities: [Fingerprint([1; 32])].into(),

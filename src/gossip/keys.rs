@@ -245,6 +245,8 @@ mod tests {
             holds: crate::gossip::KeyInventory::default(),
             withdrawn: false,
             lacks_scripts: false,
+            build: Default::default(),
+            replica: Default::default(),
             kernel: vec!["ip_vs 1.2.1".to_owned()],
         }
     }

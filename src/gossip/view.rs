@@ -1,57 +1,18 @@
 //! What this node says, and what it has heard of the others.
 
+pub use super::facts::{Facts, KeyInventory};
 use crate::{
     base::shared::Shared,
     clock::BootInstant,
-    model::{Fingerprint, Holding, KeyId, LessFitGroups, NeighbourReport, NodeName, NodeNetwork, Obstacles, Roles, VipName},
+    model::{Holding, LessFitGroups, NeighbourReport, NodeName, NodeNetwork, Obstacles, VipName},
     rules::Target,
     verdict::{FoundUp, Numbering, Observation, ObserverReport, ObserverReports},
 };
-use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    net::SocketAddr,
     sync::Arc,
     time::Duration,
 };
-
-/// What a node says of itself.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Facts {
-    /// What it does.
-    pub roles: Roles,
-    /// Its gossip and Raft address.
-    pub addr: SocketAddr,
-    /// The agent's version.
-    pub version: String,
-    /// What its kernel can do for LVS, for example `ip_vs 1.2.1`.
-    pub kernel: Vec<String>,
-    /// What it holds of the cluster's keys, so that a rotation knows when everybody has followed. Empty from agents that say nothing of it.
-    #[serde(default)]
-    pub holds: KeyInventory,
-    /// An administrator has taken it out of service until its agent is restarted.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub withdrawn: bool,
-    /// Its agent.toml has no `[scripts]`, so that it runs no check scripts.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub lacks_scripts: bool,
-}
-
-/// Which keys and certificates a node has.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct KeyInventory {
-    /// Gossip keys that it accepts.
-    pub keys: BTreeSet<KeyId>,
-    /// CAs that it trusts.
-    pub authorities: BTreeSet<Fingerprint>,
-    /// The CA that signed its certificate; `None` where certificates come from elsewhere.
-    pub issuer: Option<Fingerprint>,
-    /// When its certificate ends. Unix seconds.
-    pub certificate_expires_unix_s: Option<u64>,
-    /// CAs whose private keys it has. Empty from agents that say nothing of it.
-    #[serde(default)]
-    pub signs: BTreeSet<Fingerprint>,
-}
 
 /// All that this node publishes. What is not in it is no word at all: a VIP that was taken away is said to be away, not left out.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -273,6 +234,7 @@ impl Memory {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::Roles;
 
     const START: BootInstant = BootInstant::from_boot(Duration::from_secs(100));
 
@@ -286,6 +248,8 @@ mod tests {
             holds: KeyInventory::default(),
             withdrawn: false,
             lacks_scripts: false,
+            build: Default::default(),
+            replica: Default::default(),
         };
         let view = NodeView { live, revision, facts: Some(facts), ..NodeView::default() };
         Incarnation { node: node.parse().unwrap(), generation, view }

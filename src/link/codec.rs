@@ -2,8 +2,10 @@
 //!
 //! bincode 2 is frozen (RUSTSEC-2025-0141), so that only this file names it.
 
+use super::levels::{Reader, Schema, Writer};
+use crate::model::Level;
 use serde::{Serialize, de::DeserializeOwned};
-use std::marker::PhantomData;
+use std::{io, marker::PhantomData};
 
 /// Why a value could not be made into bytes, or bytes into a value.
 #[derive(Debug, thiserror::Error)]
@@ -19,24 +21,53 @@ pub enum CodecError {
     /// The value cannot be written in this format.
     #[error("value cannot be encoded")]
     Encode(#[source] bincode::error::EncodeError),
+    /// The value uses something that builds of this level do not know.
+    #[error("`{key}` needs cluster level {needed}, and the cluster is at level {level}")]
+    NeedsLevel {
+        /// What users call it.
+        key: &'static str,
+        /// The level that added it.
+        needed: Level,
+        /// The level at which it was to be encoded.
+        level: Level,
+    },
+    /// A newer build wrote the bytes.
+    #[error("it is of cluster level {0}, and this version of lvs-agent supports levels up to {max}", max = Level::MAX)]
+    UnsupportedLevel(Level),
     /// The bytes are no such value.
     #[error("bytes are no valid message")]
     Decode(#[source] bincode::error::DecodeError),
     /// The bytes are no compressed message, or cannot be compressed.
     #[error("message cannot be compressed or decompressed")]
-    Compression(#[source] std::io::Error),
+    Compression(#[source] io::Error),
     /// A whole value, and then more.
     #[error("{0} bytes are left over after the message")]
     LeftOver(usize),
 }
 
-/// The bytes of `value`, at most `limit`.
+/// The bytes of `value` at level 1, which every build reads; at most `limit`.
 pub fn encode<T: Serialize>(value: &T, limit: usize) -> Result<Vec<u8>, CodecError> {
-    let bytes = bincode::serde::encode_to_vec(value, bincode::config::standard()).map_err(CodecError::Encode)?;
+    encode_at(value, Level::FIRST, limit)
+}
+
+/// The bytes of `value` as builds of `level` read them; at most `limit`.
+pub fn encode_at<T: Serialize>(value: &T, level: Level, limit: usize) -> Result<Vec<u8>, CodecError> {
+    let mut bytes = Vec::new();
+    write_at(value, level, &mut bytes)?;
     if bytes.len() > limit {
         return Err(CodecError::TooLong { bytes: bytes.len(), limit });
     }
     Ok(bytes)
+}
+
+/// Writes the bytes of [`encode_at`] without holding them in memory.
+pub fn write_at<T: Serialize>(value: &T, level: Level, mut out: &mut dyn io::Write) -> Result<(), CodecError> {
+    let schema = Schema::at(level);
+    let written = bincode::serde::encode_into_std_write(Writer(value, &schema), &mut out, bincode::config::standard());
+    written.map(drop).map_err(|error| match schema.refused() {
+        Some(added) => CodecError::NeedsLevel { key: added.key, needed: added.level, level },
+        None => CodecError::Encode(error),
+    })
 }
 
 /// Values that go out together: each is encoded once, as it comes, and they are given out as lists of at most so many bytes, which [`decode`] takes as `Vec`s.
@@ -100,10 +131,18 @@ impl<T: Serialize> Lists<T> {
 
 /// The value that `bytes` are, if they are at most `limit` and exactly one value.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8], limit: usize) -> Result<T, CodecError> {
+    decode_at(bytes, Level::FIRST, limit)
+}
+
+/// The same for bytes that were encoded at `level`.
+pub fn decode_at<T: DeserializeOwned>(bytes: &[u8], level: Level, limit: usize) -> Result<T, CodecError> {
+    if !level.is_supported() {
+        return Err(CodecError::UnsupportedLevel(level));
+    }
     if bytes.len() > limit {
         return Err(CodecError::TooLong { bytes: bytes.len(), limit });
     }
-    let (value, used) = decode_bounded(bytes).map_err(CodecError::Decode)?;
+    let (value, used) = decode_bounded(bytes, &Schema::at(level)).map_err(CodecError::Decode)?;
     match bytes.len() - used {
         0 => Ok(value),
         rest => Err(CodecError::LeftOver(rest)),
@@ -112,16 +151,16 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8], limit: usize) -> Result<T, Code
 
 /// Decodes with a bound on what lengths inside the message may make bincode allocate. bincode takes that bound as a constant and counts a
 /// value's size in memory (8 bytes for a number that took 1 on the wire), hence steps, each 16 times the longest message it serves.
-fn decode_bounded<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, usize), bincode::error::DecodeError> {
+fn decode_bounded<T: DeserializeOwned>(bytes: &[u8], schema: &Schema) -> Result<(T, usize), bincode::error::DecodeError> {
     const SMALL: usize = 64 << 10;
     const LARGE: usize = 4 << 20;
-    let config = bincode::config::standard();
+    let (config, seed) = (bincode::config::standard(), Reader(PhantomData, schema));
     if bytes.len() <= SMALL {
-        bincode::serde::decode_from_slice(bytes, config.with_limit::<{ 16 * SMALL }>())
+        bincode::serde::seed_decode_from_slice(seed, bytes, config.with_limit::<{ 16 * SMALL }>())
     } else if bytes.len() <= LARGE {
-        bincode::serde::decode_from_slice(bytes, config.with_limit::<{ 16 * LARGE }>())
+        bincode::serde::seed_decode_from_slice(seed, bytes, config.with_limit::<{ 16 * LARGE }>())
     } else {
-        bincode::serde::decode_from_slice(bytes, config.with_limit::<{ 1 << 30 }>())
+        bincode::serde::seed_decode_from_slice(seed, bytes, config.with_limit::<{ 1 << 30 }>())
     }
 }
 

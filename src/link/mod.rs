@@ -6,6 +6,7 @@ pub mod codec;
 pub mod datagram;
 pub mod fingerprint;
 pub mod io;
+pub mod levels;
 pub mod node_key;
 pub mod packed;
 pub mod tls;

@@ -1,6 +1,7 @@
 //! Values in the project's codec that may be long: these are compressed. For what members send each other and what lies on disk.
 
 use super::codec::{self, CodecError};
+use crate::model::Level;
 use serde::{Serialize, de::DeserializeOwned};
 use std::io::{self, Read};
 
@@ -9,31 +10,53 @@ pub const MAX_PLAIN_BYTES: usize = 192 << 20;
 /// Shorter ones are left as they are.
 const WORTH_BYTES: usize = 4 << 10;
 /// zstd's fastest level but for the negative ones: names and addresses become a tenth, and the next levels take three times as long for little more.
-const LEVEL: i32 = 1;
+const ZSTD_LEVEL: i32 = 1;
 
 /// The first byte says what follows: the value as it is.
 const PLAIN: u8 = 0;
 /// A frame of zstd.
 const COMPRESSED: u8 = 1;
+/// A cluster level above 1 in two bytes, then one of the other two kinds.
+const LEVELLED: u8 = 2;
 
-/// The bytes of `value`, at most `limit` after they were compressed.
+/// The bytes of `value` at level 1, at most `limit` after they were compressed.
 ///
 /// # Errors
 /// [`CodecError::TooLong`], with the length that counts.
 pub fn pack<T: Serialize>(value: &T, limit: usize) -> Result<Vec<u8>, CodecError> {
-    let plain = codec::encode(value, MAX_PLAIN_BYTES)?;
+    pack_at(value, Level::FIRST, limit)
+}
+
+/// The same at `level`. The bytes name their level, so [`unpack`] reads all of them.
+///
+/// # Errors
+/// As [`pack`], and [`CodecError::NeedsLevel`].
+pub fn pack_at<T: Serialize>(value: &T, level: Level, limit: usize) -> Result<Vec<u8>, CodecError> {
+    let plain = codec::encode_at(value, level, MAX_PLAIN_BYTES)?;
     let (kind, body) = if plain.len() < WORTH_BYTES {
         (PLAIN, plain)
     } else {
-        (COMPRESSED, zstd::bulk::compress(&plain, LEVEL).map_err(CodecError::Compression)?)
+        (COMPRESSED, zstd::bulk::compress(&plain, ZSTD_LEVEL).map_err(CodecError::Compression)?)
     };
-    if body.len() >= limit {
-        return Err(CodecError::TooLong { bytes: body.len() + 1, limit });
+    let [high, low] = level.0.to_be_bytes();
+    let head: &[u8] = if level == Level::FIRST { &[kind] } else { &[LEVELLED, high, low, kind] };
+    let bytes = head.len() + body.len();
+    if bytes > limit {
+        return Err(CodecError::TooLong { bytes, limit });
     }
-    let mut packed = Vec::with_capacity(body.len() + 1);
-    packed.push(kind);
-    packed.extend_from_slice(&body);
-    Ok(packed)
+    Ok([head, &body].concat())
+}
+
+/// The level at which these bytes were packed.
+pub fn level_of(packed: &[u8]) -> Level {
+    split_level(packed).0
+}
+
+fn split_level(packed: &[u8]) -> (Level, &[u8]) {
+    match packed {
+        [LEVELLED, high, low, rest @ ..] => (Level(u16::from_be_bytes([*high, *low])), rest),
+        _ => (Level::FIRST, packed),
+    }
 }
 
 /// The value that [`pack`] made these bytes of, if they are at most `limit`.
@@ -44,9 +67,10 @@ pub fn unpack<T: DeserializeOwned>(packed: &[u8], limit: usize) -> Result<T, Cod
     if packed.len() > limit {
         return Err(CodecError::TooLong { bytes: packed.len(), limit });
     }
+    let (level, packed) = split_level(packed);
     match packed.split_first() {
-        Some((&PLAIN, plain)) => codec::decode(plain, limit),
-        Some((&COMPRESSED, frame)) => codec::decode(&inflate(frame)?, MAX_PLAIN_BYTES),
+        Some((&PLAIN, plain)) => codec::decode_at(plain, level, limit),
+        Some((&COMPRESSED, frame)) => codec::decode_at(&inflate(frame)?, level, MAX_PLAIN_BYTES),
         _ => Err(CodecError::Compression(io::ErrorKind::InvalidData.into())),
     }
 }
@@ -76,6 +100,15 @@ mod tests {
     }
 
     #[test]
+    fn packed_bytes_name_their_level() {
+        let packed = pack_at(&"text", Level::MAX, 100).unwrap();
+        assert_eq!((level_of(&packed), unpack::<String>(&packed, 100).unwrap()), (Level::MAX, "text".to_owned()));
+        assert_eq!(level_of(&pack(&"text", 100).unwrap()), Level::FIRST);
+        let newer = pack_at(&"text", Level(Level::MAX.0 + 1), 100).unwrap();
+        assert!(matches!(unpack::<String>(&newer, 100), Err(CodecError::UnsupportedLevel(_))));
+    }
+
+    #[test]
     fn the_limit_is_for_what_is_sent_and_long_values_are_sent_short() {
         let long = "x".repeat(1 << 20);
         let packed = pack(&long, 1 << 10).unwrap();
@@ -85,7 +118,7 @@ mod tests {
 
     #[test]
     fn a_short_frame_that_becomes_longer_than_any_value_is_refused() {
-        let bomb = zstd::bulk::compress(&vec![0; MAX_PLAIN_BYTES + 10], LEVEL).unwrap();
+        let bomb = zstd::bulk::compress(&vec![0; MAX_PLAIN_BYTES + 10], ZSTD_LEVEL).unwrap();
         assert!(bomb.len() < 64 << 10);
         let packed = [&[COMPRESSED], &bomb[..]].concat();
         assert!(matches!(unpack::<String>(&packed, 1 << 20), Err(CodecError::TooLong { .. })));

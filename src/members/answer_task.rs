@@ -1,7 +1,7 @@
 //! Answers requests to join, for a certificate, and for a CA's key; passes other questions to Raft and to the parcels.
 
 use super::{
-    message::{AuthorityKeyOf, CertifyRequest},
+    message::{AuthorityKeyOf, CertifyRequest, Locate},
     request::{CertifyRefusal, JoinAccepted, JoinRefusal, SignedJoin},
     task::ClusterMember,
 };
@@ -53,6 +53,8 @@ impl ClusterMember {
             | Topic::Parcel
             | Topic::Machine
             | Topic::SwitchOver
+            | Topic::State
+            | Topic::Locate
             | Topic::ZeroCounters => Err(AnswerFrame::Failed("only members may ask that".to_owned())),
         }
     }
@@ -82,6 +84,7 @@ impl ClusterMember {
                 let asked: AuthorityKeyOf = question.read()?;
                 Ok(AnswerFrame::of::<AuthorityKeyOf>(self.hand_over_key(&status, &asked)))
             }
+            Topic::Locate => Ok(AnswerFrame::to::<Locate>(&self.answer_locate(id, question.read()?))),
             Topic::Parcel => take_parcel(self.parcels(), id, question),
             Topic::Machine => Ok(self.visits().ask(question.clone()).await),
             Topic::SwitchOver | Topic::ZeroCounters if matches!(status, PeerStatus::Member { director: true, .. }) => {
@@ -89,7 +92,7 @@ impl ClusterMember {
             }
             Topic::SwitchOver => Err(AnswerFrame::Failed("only directors move vips".to_owned())),
             Topic::ZeroCounters => Err(AnswerFrame::Failed("only directors zero counters".to_owned())),
-            Topic::Raft | Topic::Propose | Topic::Voters => {
+            Topic::Raft | Topic::Propose | Topic::Voters | Topic::State => {
                 Err(AnswerFrame::Failed("this node's raft does not answer that".to_owned()))
             }
         }

@@ -17,6 +17,7 @@ use crate::{
     peers::{BootstrapPeer, CallError, Peers},
     rules::ClusterState,
 };
+use futures_util::future::join_all;
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::time::timeout;
 use zeroize::Zeroizing;
@@ -93,7 +94,24 @@ impl ClusterMember {
         let state = self.raft().published().borrow().state.clone();
         let trusted: Vec<Vec<u8>> = state.security.authorities.trusted.values().chain(ahead).cloned().collect();
         let trusted = if trusted.is_empty() { files::trusted(self.data_dir()).unwrap_or_default() } else { trusted };
-        ask_directors(&self.other_directors(&state), trusted, csr).await.map(|(chain, _)| chain)
+        let asked = ask_directors(&self.other_directors(&state), trusted.clone(), csr.clone()).await;
+        match asked {
+            Ok((chain, _)) => Ok(chain),
+            Err(error) => self.ask_unknown_directors(&state, trusted, csr).await.ok_or(error),
+        }
+    }
+
+    /// After a recovery, the only director may be a machine that this node's state does not know,
+    /// and a node whose certificate has expired cannot be sent a newer state. That director is at
+    /// a former one's address, or is one of the machines that keep connecting.
+    async fn ask_unknown_directors(&self, state: &ClusterState, trusted: Vec<Vec<u8>>, csr: Vec<u8>) -> Option<Vec<Vec<u8>>> {
+        let key = authority::requested_key(&csr).ok()?;
+        let peers = Peers::of_stranger(Credentials::new(None, Trust::Authorities(trusted.clone())).ok()?);
+        let (me, directory, request) = (self.raft().id(), self.raft().directory(), CertifyRequest { csr });
+        let former = self.other_directors(state).into_iter().map(|director| director.addr);
+        let addresses = directory.unknown_callers(me).into_iter().chain(former);
+        let answers = join_all(addresses.map(|addr| peers.call(None, addr, &request, DIRECTOR_DEADLINE))).await;
+        answers.into_iter().flatten().flatten().find(|chain| believed(chain, key, &trusted).is_ok())
     }
 
     /// Fetches a CA's private key (PKCS#8) from another director. It fits the certificate that the cluster trusts.

@@ -9,7 +9,7 @@ use crate::{
         node_key::NodeKey,
         token::JoinToken,
     },
-    model::{NodeId, NodeName, Role, Roles, Secret, TimingProfile, ZoneName},
+    model::{Level, NodeId, NodeName, Role, Roles, Secret, TimingProfile, ZoneName},
     raft::{FoundError, Founder, StoreError, create_log, discard_log, found as found_log},
     rules::{
         Command, Joining, SecurityChange,
@@ -49,6 +49,8 @@ pub struct InitSettings {
     pub timing: TimingProfile,
     /// The cluster uses an external CA: it makes no certificates and no tokens.
     pub external: bool,
+    /// The level to begin at.
+    pub level: Level,
 }
 
 /// A cluster that was made.
@@ -204,7 +206,8 @@ fn first_entries(
         let at_unix_s = BootClock.unix_now().as_secs();
         Command::Security(SecurityChange::TokenMade { id: token.id(), token: known.clone(), at_unix_s })
     };
-    [init, Command::NodeJoined(joining)].into_iter().chain(token.map(made)).collect()
+    let level = (settings.level > Level::FIRST).then_some(Command::RaiseLevel(settings.level));
+    [init, Command::NodeJoined(joining)].into_iter().chain(token.map(made)).chain(level).collect()
 }
 
 fn gossip_key() -> Secret {

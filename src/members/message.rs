@@ -2,10 +2,11 @@
 
 use super::request::{CertifyRefusal, JoinAccepted, JoinRefusal, SignedJoin};
 use crate::{
-    model::Fingerprint,
+    model::{Fingerprint, NodeId},
     peers::{Ask, Topic},
 };
 use serde::{Deserialize, Serialize};
+use std::net::SocketAddr;
 use zeroize::Zeroizing;
 
 impl Ask for SignedJoin {
@@ -34,4 +35,29 @@ impl Ask for AuthorityKeyOf {
     const TOPIC: Topic = Topic::AuthorityKey;
     /// PKCS#8.
     type Answer = Zeroizing<Vec<u8>>;
+}
+
+/// A member says where it listens, and asks another the same.
+#[derive(Serialize, Deserialize)]
+pub struct Locate {
+    /// The sender's address, from its agent.toml.
+    pub addr: SocketAddr,
+}
+
+impl Ask for Locate {
+    const TOPIC: Topic = Topic::Locate;
+    type Answer = Located;
+}
+
+/// The answer to [`Locate`].
+#[derive(Serialize, Deserialize)]
+pub struct Located {
+    /// The member that answers.
+    pub node: NodeId,
+    /// Its address, from its agent.toml.
+    pub addr: SocketAddr,
+    /// The new addresses that voters have announced to it.
+    pub moved_voters: Vec<SocketAddr>,
+    /// The sender's address in its state, if it has a quorum and that state is therefore current.
+    pub recorded: Option<SocketAddr>,
 }

@@ -5,20 +5,28 @@
 //! `init_task` founds a cluster, `join_task` asks to be let in, `rejoin_task` brings a member back after the CA was replaced; `admit_task` and
 //! `certify_task` are the cluster's side, `answer_task` checks who may ask for it. `lost_contact_task` notices that this node was removed, or is
 //! not trusted by any member. `io` keeps `identity.json`. `task` is the member that the agent starts.
+//! `address_task`, `locate_task` and `clone_task` deal with changed addresses, `expiry_task` with servers that have gone. `backup` is the backup
+//! file, `recovery` and `recover_task` rebuild a cluster.
 
 pub mod address_task;
 mod admission;
 mod admit_task;
 mod answer_task;
+mod backup;
 mod certify_task;
+mod clone_task;
+pub mod expiry_task;
 mod init_task;
 mod io;
 mod join_settings;
 mod join_task;
 pub mod key_inventory;
+mod locate_task;
 mod lost_contact_task;
 mod message;
 mod recent_admissions;
+mod recover_task;
+mod recovery;
 mod rejoin_task;
 pub mod removal_check;
 mod renewal;
@@ -27,12 +35,15 @@ pub(crate) mod request;
 pub mod rotation_task;
 mod task;
 
+pub use backup::{Backup, MAX_BACKUP_BYTES};
 pub use certify_task::CertifyError;
+pub use clone_task::{CloneError, refuse_clone};
 pub use init_task::{FoundedCluster, InitError, InitSettings, init};
 pub use io::identity::{IdentityError, NodeIdentity};
 pub use join_settings::{external, gossip_seeds, join_settings};
 pub use join_task::{JoinError, JoinSettings, UNREACHABLE_HINT, join};
 pub(crate) use message::{AuthorityKeyOf, CertifyRequest};
+pub use recover_task::{RecoverError, Recovery};
 pub use rejoin_task::RejoinError;
 pub use request::{JoinAccepted, JoinRefusal, JoinRequest, SignedJoin};
 pub use task::{ClusterMember, MemberSettings, MemberStartError};

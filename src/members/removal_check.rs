@@ -142,6 +142,8 @@ mod tests {
                 holds,
                 withdrawn: false,
                 lacks_scripts: false,
+                build: Default::default(),
+                replica: Default::default(),
             };
             (node.name.clone(), NodeView { live: true, facts: Some(facts), ..NodeView::default() })
         });

@@ -3,6 +3,7 @@
 use super::{io::identity::NodeIdentity, recent_admissions::RecentAdmissions};
 use crate::{link::parcel::ParcelInbox, peers::VisitInbox, raft::RaftNode};
 use std::{
+    net::SocketAddr,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -20,6 +21,7 @@ pub struct ClusterMember {
 
 struct Inner {
     raft: RaftNode,
+    addr: SocketAddr,
     data_dir: PathBuf,
     identity: NodeIdentity,
     recent_admissions: Mutex<RecentAdmissions>,
@@ -45,6 +47,10 @@ impl ClusterMember {
 
     pub(super) fn identity(&self) -> &NodeIdentity {
         &self.inner.identity
+    }
+
+    pub(super) fn addr(&self) -> SocketAddr {
+        self.inner.addr
     }
 
     pub(super) fn data_dir(&self) -> &Path {

@@ -1,9 +1,10 @@
 //! The first frames of a connection between two nodes: the sender's identity, the receiver that it expects, and the answer.
 
-use crate::model::{NodeId, NodeName};
+use crate::model::{Level, NodeId, NodeName};
 use serde::{Deserialize, Serialize};
 
-/// The version of the protocol between nodes over TCP. Nodes of different versions refuse each other.
+/// The version of the protocol between nodes over TCP at level 1. It rises with the cluster's level,
+/// so that a build that is too old for the cluster gets no connection.
 pub const PROTOCOL_VERSION: u16 = 19;
 /// Longest hello and answer to it: a few numbers and a cluster id.
 pub const MAX_HELLO_BYTES: usize = 1 << 10;
@@ -11,7 +12,7 @@ pub const MAX_HELLO_BYTES: usize = 1 << 10;
 /// First frame of every connection.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Hello {
-    /// [`PROTOCOL_VERSION`]; stands first in every version.
+    /// [`PROTOCOL_VERSION`] at the sender's level; stands first in every version.
     pub version: u16,
     /// The sender's cluster; `None`: the sender is no member now and may only ask to join, or for its certificate.
     pub cluster_id: Option<String>,
@@ -34,7 +35,7 @@ pub enum Welcome {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
 pub enum HelloRefusal {
     /// Another version of the protocol.
-    #[error("it has protocol version {theirs}, this node {}: install the same lvs-agent version on both", PROTOCOL_VERSION)]
+    #[error("it has protocol version {theirs}, this node {} to {}: upgrade lvs-agent on the older one", PROTOCOL_VERSION, Level::MAX.format(PROTOCOL_VERSION))]
     WrongVersion {
         /// The other side's version.
         theirs: u16,

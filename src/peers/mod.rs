@@ -11,6 +11,7 @@ mod identify;
 mod io;
 pub mod question;
 mod removal_report;
+mod sightings;
 
 pub use hello::HelloRefusal;
 pub use identify::{BootstrapPeer, PeerStatus, is_plausible};

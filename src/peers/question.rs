@@ -48,6 +48,11 @@ pub enum Topic {
     SwitchOver,
     /// From a director to any member: have IPVS count from 0 again.
     ZeroCounters,
+    /// From a member to another: how far is your replica, and what is in it? Version 0.1.0 closes
+    /// the connection at this topic and the following ones.
+    State,
+    /// Between members without a leader: where the sender and the voters listen now.
+    Locate,
 }
 
 impl Topic {
@@ -61,6 +66,7 @@ impl Topic {
         match self {
             Topic::Join => MAX_JOINED_BYTES,
             Topic::Machine => MAX_MACHINE_BYTES,
+            Topic::State => MAX_QUESTION_BYTES,
             Topic::Raft
             | Topic::Propose
             | Topic::Voters
@@ -68,6 +74,7 @@ impl Topic {
             | Topic::AuthorityKey
             | Topic::Parcel
             | Topic::SwitchOver
+            | Topic::Locate
             | Topic::ZeroCounters => MAX_ANSWER_BYTES,
         }
     }

@@ -2,10 +2,11 @@
 
 use super::{
     io::state_machine::is_readable,
-    message::{Propose, Proposed, RaftAnswer, RaftRequest, Voters, WhoVotes},
+    message::{FetchState, Propose, Proposed, RaftAnswer, RaftRequest, Voters, WhoVotes},
     permissions::may_propose,
+    replacement::RECOVERY_TERMS,
     task::RaftNode,
-    types::Vote,
+    types::{TypeConfig, Vote},
     vouching::{RaftSender, directs},
 };
 use crate::{
@@ -15,7 +16,12 @@ use crate::{
     peers::{AnswerFrame, HelloRefusal, PeerStatus, QuestionFrame, Topic, VotingPeer},
     rules::Command,
 };
-use openraft::{async_runtime::WatchReceiver, raft::AppendEntriesResponse, storage::Snapshot};
+use openraft::{
+    async_runtime::WatchReceiver,
+    raft::{AppendEntriesRequest, AppendEntriesResponse},
+    storage::Snapshot,
+};
+use tokio::time::sleep;
 
 /// Directors that are named in an answer to `WhoVotes`.
 const DIRECTORS_NAMED: usize = 64;
@@ -32,7 +38,7 @@ impl RaftNode {
     ) -> Option<AnswerFrame> {
         let read = match question.topic {
             Topic::Raft => self.answer_raft((id, certificate), status, question).await,
-            Topic::Propose | Topic::Voters => match status {
+            Topic::Propose | Topic::Voters | Topic::State => match status {
                 Ok(status) => self.answer_member(status, question).await,
                 Err(refusal) => Err(self.refused(id, refusal.clone())),
             },
@@ -42,6 +48,7 @@ impl RaftNode {
             | Topic::Parcel
             | Topic::Machine
             | Topic::SwitchOver
+            | Topic::Locate
             | Topic::ZeroCounters => return None,
         };
         Some(read.unwrap_or_else(|reply| reply))
@@ -51,6 +58,9 @@ impl RaftNode {
         if question.topic == Topic::Voters {
             let WhoVotes = question.read()?;
             return Ok(AnswerFrame::to::<WhoVotes>(&voters(self)));
+        }
+        if question.topic == Topic::State {
+            return Ok(AnswerFrame::of::<FetchState>(self.answer_state(question.read()?).await));
         }
         let Propose(packed) = question.read()?;
         let change = packed.command().map_err(|error| AnswerFrame::Failed(format!("the change is not understood: {error}")))?;
@@ -123,6 +133,10 @@ fn raft_refusal(
         leads_on: leads_on(node, id, request),
         directs: directs(status, certificate),
         is_vouched_for: node.vouched().has(id, BootClock.now()),
+        has_recovered: leader_vote(request).is_some_and(|theirs| {
+            let own = node.log().vote().map_or(0, |vote| vote.leader_id.term);
+            theirs.leader_id.term >= own.saturating_add(RECOVERY_TERMS)
+        }),
     };
     let leaderless = node.is_leaderless();
     if sender.is_heard(leaderless) {
@@ -139,14 +153,19 @@ fn raft_refusal(
 /// A leader that is removed, or gives its vote away, keeps leading until the voters have committed that, or until no successor can take over in
 /// order: `leave` on a leader needs that, and on a founder. It leads only in the term that it was elected for, and is not elected again.
 fn leads_on(node: &RaftNode, id: NodeId, request: &RaftRequest) -> bool {
-    let vote: Vote = match request {
-        RaftRequest::Append { request, .. } => request.vote,
-        RaftRequest::Snapshot { vote, .. } => *vote,
-        _ => return false,
-    };
+    let Some(vote) = leader_vote(request) else { return false };
     let metrics = node.raft().metrics();
     let metrics = metrics.borrow_watched();
     metrics.current_leader == Some(id.0) && metrics.vote == vote
+}
+
+/// The sender's vote, if the request is one that only leaders send.
+fn leader_vote(request: &RaftRequest) -> Option<Vote> {
+    match request {
+        RaftRequest::Append { request, .. } => Some(request.vote),
+        RaftRequest::Snapshot { vote, .. } => Some(*vote),
+        RaftRequest::Vote(_) | RaftRequest::PreVote(_) | RaftRequest::Transfer(_) => None,
+    }
 }
 
 /// The voters that this node knows, and directors to ask besides.
@@ -179,9 +198,12 @@ fn forbidden(node: &RaftNode, peer: &NodeRecord) -> String {
 async fn answer_raft(node: &RaftNode, request: RaftRequest) -> Result<RaftAnswer, String> {
     let raft = node.raft();
     let failed = |error: &dyn std::fmt::Display| error.to_string();
+    if node.is_conflict(&request) {
+        return Err(format!("{} has committed entries that the leader lacks: was a disk restored?", node.id()));
+    }
     match request {
         RaftRequest::Append { request, is_backed } => {
-            let response = raft.append_entries(request).await.map_err(|e| failed(&e))?;
+            let response = append(node, request).await?;
             if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
                 node.leader_contact().now(is_backed);
             }
@@ -201,4 +223,26 @@ async fn answer_raft(node: &RaftNode, request: RaftRequest) -> Result<RaftAnswer
             raft.handle_transfer_leader(request).await.map(RaftAnswer::Transfer).map_err(|e| failed(&e))
         }
     }
+}
+
+/// Gives entries or a heartbeat to openraft, which answers only when all earlier entries are on
+/// disk. On a slow disk the leader would take that for silence. So a heartbeat that claims nothing
+/// beyond what this node has acknowledged to the same leader waits only briefly.
+async fn append(node: &RaftNode, request: AppendEntriesRequest<TypeConfig>) -> Result<AppendEntriesResponse<TypeConfig>, String> {
+    let (vote, is_heartbeat) = (request.vote, request.entries.is_empty());
+    let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
+    let acknowledged = || node.acknowledged().filter(|(to, _)| *to == vote).map(|(_, id)| id);
+    let is_nothing_new = async {
+        sleep(node.timing().pause).await;
+        is_heartbeat && last <= acknowledged() && node.log().vote() == Some(vote)
+    };
+    let response = tokio::select! {
+        // Cancel-safe, both: openraft has the request by then, and only its response is dropped.
+        response = node.raft().append_entries(request) => response.map_err(|error| error.to_string())?,
+        true = is_nothing_new => AppendEntriesResponse::Success,
+    };
+    if let (AppendEntriesResponse::Success, Some(last)) = (&response, last.max(acknowledged())) {
+        *node.acknowledged() = Some((vote, last));
+    }
+    Ok(response)
 }

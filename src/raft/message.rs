@@ -1,7 +1,7 @@
 //! Raft's questions to other nodes over TCP: its own messages, proposals to the leader, and which nodes vote.
 
 use super::packed_command::{MAX_CHANGE_BYTES, PackedCommand};
-use super::types::{AppliedEntry, SnapshotMeta, TypeConfig, Vote};
+use super::types::{AppliedEntry, LogId, SnapshotMeta, TypeConfig, Vote};
 use super::wire;
 use crate::{
     model::NodeId,
@@ -14,6 +14,7 @@ use openraft::raft::{
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
+    fmt,
     net::SocketAddr,
 };
 
@@ -130,4 +131,49 @@ pub enum Proposed {
     Unknown(String),
     /// The sender may not have this changed. Nothing was written.
     Forbidden(String),
+}
+
+/// A snapshot as it lies on disk and goes over the network. It holds secrets, so Debug tells its length only.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub struct StoredSnapshot {
+    /// Up to where, and the membership there.
+    #[serde(with = "wire")]
+    pub meta: SnapshotMeta,
+    /// The state, encoded by the state machine.
+    #[serde(with = "serde_bytes")]
+    pub data: Vec<u8>,
+}
+
+impl fmt::Debug for StoredSnapshot {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("StoredSnapshot").field("meta", &self.meta).field("bytes", &self.data.len()).finish()
+    }
+}
+
+/// Asks a member how far its replica is.
+#[derive(Serialize, Deserialize)]
+pub struct FetchState {
+    /// The state itself is wanted, too.
+    pub snapshot: bool,
+}
+
+impl Ask for FetchState {
+    const TOPIC: Topic = Topic::State;
+    type Answer = StateAnswer;
+}
+
+/// The answer to [`FetchState`].
+#[derive(Serialize, Deserialize)]
+pub struct StateAnswer {
+    /// The member that answers.
+    pub node: NodeId,
+    /// Its current term.
+    pub term: u64,
+    /// The last entry that it has applied.
+    #[serde(with = "wire")]
+    pub applied: Option<LogId>,
+    /// The revision of its rules.
+    pub revision: u64,
+    /// Its state, if that was requested.
+    pub snapshot: Option<StoredSnapshot>,
 }

@@ -7,6 +7,7 @@
 //! `later_votes` decides what a leader accepts of later terms. `types` names openraft's types, `wire` their bytes, `packed_command` what the log holds, `message` has Raft's questions, `record` the form of
 //! records on disk; `effective_membership` knows which membership counts, `timing` the rhythm, `heartbeat_task` sends a leader's heartbeats to the
 //! `recipients`, with word of its `backing`. `io` holds the log, the state machine and openraft's client.
+//! `slow_disk` keeps elections working on slow disks, `task/replica` compares and fetches replicas, `replacement` makes a new log of one.
 
 mod answer_task;
 mod backing;
@@ -22,6 +23,8 @@ mod permissions;
 mod propose_task;
 mod recipients;
 pub(crate) mod record;
+mod replacement;
+mod slow_disk;
 mod task;
 mod timing;
 pub(crate) mod types;
@@ -34,16 +37,18 @@ pub(crate) mod wire;
 pub use fault::{RaftFault, RaftStartError};
 #[cfg(test)]
 pub(crate) use io::scratch::Scratch;
+pub use io::state_machine::{AppliedState, decode as decode_state};
 pub(crate) use io::store_error::RejoinHint;
-pub use io::{disk::FORMAT as LOG_FORMAT, state_machine::VERSION as SNAPSHOT_VERSION, store_error::StoreError};
+pub use io::{disk::format_at as log_format_at, state_machine::VERSION as SNAPSHOT_VERSION, store_error::StoreError};
 pub use membership_observer::{MembershipObserver, MembershipObserverError};
 pub(crate) use message::Proposed;
 pub use propose_task::{Committed, NotLeading, ProposeError};
+pub use replacement::{LogPosition, Replacement};
+pub use task::{FetchedState, NewerReplica, RaftNode, RaftSettings};
 pub(crate) use task::{FoundError, Founder, create_log, discard_log, found};
-pub use task::{RaftNode, RaftSettings};
 pub use types::{AppliedEntry, RaftMember};
 pub(crate) use voters::Liveness;
-pub use voters::{MAX_VOTERS, Precedence, most_voters, precedence};
+pub use voters::{MAX_VOTERS, Precedence, precedence, voter_limit};
 
 use crate::model::NodeId;
 use std::collections::BTreeSet;

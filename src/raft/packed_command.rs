@@ -4,6 +4,7 @@
 use crate::{
     base::shared::Shared,
     link::{codec::CodecError, packed},
+    model::Level,
     rules::{Command, Origin},
 };
 use serde::{Deserialize, Serialize};
@@ -22,12 +23,26 @@ pub struct PackedCommand {
 }
 
 impl PackedCommand {
-    /// Packs a command.
+    /// Packs a command at level 1.
     ///
     /// # Errors
     /// It is longer than [`MAX_CHANGE_BYTES`].
     pub fn of(command: &Command) -> Result<Self, CodecError> {
-        Ok(Self { bytes: ByteBuf::from(packed::pack(command, MAX_CHANGE_BYTES)?).into(), origin: None })
+        Self::at(command, Level::FIRST)
+    }
+
+    /// Packs a command for a cluster of `level`.
+    ///
+    /// # Errors
+    /// It is too long, or uses a key of a higher level.
+    pub fn at(command: &Command, level: Level) -> Result<Self, CodecError> {
+        let bytes = packed::pack_at(command, command.level_in(level), MAX_CHANGE_BYTES)?;
+        Ok(Self { bytes: ByteBuf::from(bytes).into(), origin: None })
+    }
+
+    /// The level that a build needs to read it.
+    pub fn level(&self) -> Level {
+        packed::level_of(&self.bytes)
     }
 
     /// The same, with where and when it was given.

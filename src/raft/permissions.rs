@@ -20,8 +20,9 @@ pub fn may_propose(peer: &NodeRecord, director: bool, change: &Command) -> bool 
         | Command::Edit { .. }
         | Command::NodeRoles { .. }
         | Command::Maintenance { .. }
+        | Command::RaiseLevel(_)
         | Command::Security(_) => director,
-        Command::Init { .. } | Command::Verdicts(_) => false,
+        Command::Init { .. } | Command::Verdicts(_) | Command::ServerExpired(_) => false,
     }
 }
 
@@ -61,6 +62,8 @@ mod tests {
             (roles_of, true, false),
             (drained, true, false),
             (key, true, false),
+            (Command::RaiseLevel(crate::model::Level::MAX), true, false),
+            (Command::ServerExpired(name("r1")), false, false),
             (Command::Verdicts(Vec::new()), false, false),
             (Command::NodeJoined(joining("new", 99, Role::RealServer)), false, false),
         ] {

@@ -34,6 +34,9 @@ pub enum ProposeError {
     /// It is too long for the log.
     #[error("the change is too long for the log")]
     TooLong(#[source] CodecError),
+    /// It uses a key that the cluster's level does not have.
+    #[error("{0}: {FINISH_FIRST}")]
+    NeedsLevel(CodecError),
     /// No leader took the change. Nothing was changed.
     #[error("no leader with a majority took the change within {within:?}: {why}")]
     NoLeader {
@@ -59,6 +62,15 @@ pub enum ProposeError {
     /// This node's own Raft has stopped.
     #[error(transparent)]
     Stopped(RaftFault),
+}
+
+const FINISH_FIRST: &str =
+    "upgrade every node (`lvs-agent upgrade status` lists them) and run `lvs-agent upgrade finish`, or remove the key";
+
+impl From<CodecError> for ProposeError {
+    fn from(error: CodecError) -> Self {
+        if matches!(error, CodecError::NeedsLevel { .. }) { Self::NeedsLevel(error) } else { Self::TooLong(error) }
+    }
 }
 
 /// How long a leader may take to confirm that it leads, and to apply the committed entries.
@@ -144,7 +156,7 @@ impl RaftNode {
     /// # Errors
     /// The change was refused, or no leader decided.
     pub async fn propose(&self, change: Command, within: Duration) -> Result<Committed, ProposeError> {
-        let packed = PackedCommand::of(&change).map_err(ProposeError::TooLong)?;
+        let packed = PackedCommand::at(&change, self.directory().level())?;
         let until = Instant::now() + within;
         let before = self.state().borrow().revision;
         let mut doubt = None;
@@ -217,7 +229,7 @@ impl RaftNode {
     pub(crate) async fn propose_here(&self, change: Command, by: &NodeName) -> Proposed {
         let now = BootClock.unix_now();
         let change = change.by_clock(now.as_secs());
-        let packed = match PackedCommand::of(&change) {
+        let packed = match PackedCommand::at(&change, self.directory().level()) {
             Ok(packed) => packed.given(Origin::new(by, now)),
             Err(error) => return Proposed::Forbidden(format!("the change cannot be written: {error}")),
         };
@@ -253,11 +265,12 @@ impl RaftNode {
         if made { AppliedEntry { changed: applied.revision != before, result: Ok(None), ..applied } } else { applied }
     }
 
-    /// The Raft address of the member with this number, by the newest membership.
+    /// The Raft address of a node of the newest membership. The directory learns of a move first.
     pub(crate) fn address_of(&self, id: NodeId) -> Option<SocketAddr> {
         let metrics = self.raft().metrics();
         let metrics = metrics.borrow_watched();
-        metrics.membership_config.membership().get_node(&id.0).map(|node| node.addr)
+        let node = metrics.membership_config.membership().get_node(&id.0)?;
+        Some(self.directory().address_of(id).unwrap_or(node.addr))
     }
 
     /// This node leads, and its state is no older than what was committed when this was asked.

@@ -3,13 +3,17 @@
 use super::{
     RaftView,
     fault::RaftFault,
-    io::{log_store::LogStore, state_machine::StateMachine},
+    io::{
+        log_store::LogStore,
+        state_machine::{AppliedState, StateMachine},
+    },
     timing::RaftTiming,
-    types::TypeConfig,
+    types::{LogId, TypeConfig, Vote},
     voters::Liveness,
     vouching::Vouched,
 };
 use crate::{
+    clock::BootInstant,
     model::{Event, NodeId, NodeName},
     peers::{Directory, Peers, Published},
     rules::ClusterState,
@@ -33,10 +37,12 @@ mod found;
 mod leader_contact;
 pub(super) mod leadership;
 mod leave;
+mod replica;
 mod start;
 mod stop;
 
 pub(crate) use found::{FoundError, Founder, create_log, discard_log, found};
+pub use replica::{FetchedState, NewerReplica};
 pub use start::RaftSettings;
 
 /// openraft with our state machine.
@@ -71,6 +77,11 @@ struct Inner {
     events: Mutex<Option<broadcast::Receiver<Arc<Vec<Event>>>>>,
     state: watch::Receiver<Arc<ClusterState>>,
     first_state: watch::Receiver<Arc<ClusterState>>,
+    applied: watch::Receiver<Arc<AppliedState>>,
+    /// See [`RaftNode::last_conflict`].
+    conflict: Mutex<Option<(NodeId, BootInstant)>>,
+    /// The last entry that this node has acknowledged as stored, and to which leader.
+    acknowledged: Mutex<Option<(Vote, LogId)>>,
     view: watch::Receiver<RaftView>,
     liveness: watch::Receiver<Arc<Liveness>>,
     fault: watch::Receiver<Option<RaftFault>>,
@@ -215,6 +226,10 @@ impl RaftNode {
     /// Notified whenever a message was refused whose sender others may know to be a voter.
     pub(super) fn doubts(&self) -> &Notify {
         &self.inner.doubts
+    }
+
+    pub(super) fn acknowledged(&self) -> MutexGuard<'_, Option<(Vote, LogId)>> {
+        self.inner.acknowledged.lock().expect("no holder of this lock panics")
     }
 
     pub(super) fn leader_contact(&self) -> &LeaderContact {

@@ -64,6 +64,8 @@ impl RaftTiming {
             quorum_loss_probe_interval: Some(2 * ms(self.election_max)),
             // A leader that was restarted asks for votes like anybody else: what it last knew as committed may be old.
             enable_leader_restore: Some(false),
+            // A follower whose disk was restored has lost entries that it had acknowledged: they are sent again.
+            allow_log_reversion: Some(true),
             backoff: format!("{retry}ms {retry}ms {retry}ms"),
             snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_EVERY),
             max_in_snapshot_log_to_keep: KEEP_ENTRIES,

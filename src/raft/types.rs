@@ -2,10 +2,11 @@
 
 use super::packed_command::PackedCommand;
 use crate::{
-    model::{NodeId, NodeName, node::guard_addr},
+    model::{Level, NodeId, NodeName, node::guard_addr},
     rules::CommandRefusal,
     vip::{LeaseMembership, MembershipId},
 };
+use openraft::EntryPayload;
 use openraft::alias::{EntryOf, LogIdOf, SnapshotMetaOf, StoredMembershipOf, VoteOf};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
@@ -62,6 +63,14 @@ pub type Vote = VoteOf<TypeConfig>;
 pub type StoredMembership = StoredMembershipOf<TypeConfig>;
 /// The metadata of a snapshot.
 pub type SnapshotMeta = SnapshotMetaOf<TypeConfig>;
+
+/// The level that a build needs to apply the entry.
+pub fn level_of(entry: &Entry) -> Level {
+    match &entry.payload {
+        EntryPayload::Normal(command) => command.level(),
+        EntryPayload::Blank | EntryPayload::Membership(_) => Level::FIRST,
+    }
+}
 
 /// The entry's identity, in the lease protocol's terms.
 pub fn membership_id(id: &LogId) -> MembershipId {

@@ -27,6 +27,8 @@ pub struct RaftSender {
     pub directs: bool,
     /// A voter or a director (for a newcomer: most of the members) has reported lately that it votes.
     pub is_vouched_for: bool,
+    /// It leads in a term so far ahead that only `lvs-agent recover` can have made it.
+    pub has_recovered: bool,
 }
 
 impl RaftSender {
@@ -35,8 +37,12 @@ impl RaftSender {
     /// Raft's safety does not need this check, but openraft accepts any message: one message of a later term makes its sender the leader. So only the
     /// messages of nodes that may vote or lead are accepted. A node whose log is behind does not know all of them. As long as it hears a leader it
     /// needs no other. Without one it believes the nodes that could take over the cluster anyway (voters, directors), or, without a log, most members.
+    /// A director that has recovered the cluster takes over from any leader that is left.
     pub fn is_heard(self, leaderless: bool) -> bool {
-        self.votes || self.leads_on || (leaderless && (self.directs || self.is_vouched_for))
+        self.votes
+            || self.leads_on
+            || (self.directs && self.has_recovered)
+            || (leaderless && (self.directs || self.is_vouched_for))
     }
 }
 

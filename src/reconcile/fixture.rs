@@ -89,7 +89,7 @@ pub fn cluster() -> ClusterState {
             vips: [(vip_name(), group)].into(),
             services: [(service.name.clone(), service.into())].into(),
             ipvs: IpvsSettings::default(),
-            rebalance: Default::default(),
+            ..Default::default()
         }
         .into(),
         ..ClusterState::default()

@@ -134,7 +134,12 @@ impl ClusterState {
             }
             Command::NodeJoined(joining) => Some(self.join(joining)?),
             Command::NodeRoles { name, roles } => Some(self.give_roles(name, roles)?),
-            Command::NodeLeft(name) => Some(self.leave(name)?),
+            // An expired server is not barred: an autoscaler may use its name again.
+            Command::NodeLeft(name) | Command::ServerExpired(name) => Some(self.leave(name)?),
+            Command::RaiseLevel(level) => {
+                self.level = self.level.max(*level);
+                None
+            }
             Command::NodeRemoved(name) => self.remove(name)?,
             Command::Security(change) => {
                 self.security.apply(change)?;

@@ -6,7 +6,7 @@ use super::{
     state::{RuleSet, Target, Verdict, VerdictReason},
 };
 use crate::base::shared::Shared;
-use crate::model::{MaintenanceChange, NodeName, PublicKey, Roles, ServerSelector, TimingProfile, ZoneName};
+use crate::model::{Level, MaintenanceChange, NodeName, PublicKey, Roles, ServerSelector, TimingProfile, ZoneName};
 use serde::{Deserialize, Serialize};
 use std::{fmt, net::SocketAddr};
 
@@ -103,9 +103,21 @@ pub enum Command {
         /// When, in Unix seconds: a label for people.
         at_unix_s: u64,
     },
+    /// An administrator finishes an upgrade. A level that is not higher changes nothing.
+    RaiseLevel(Level),
+    /// The leader removes a real server that has been unreachable for `remove_servers_after`.
+    ServerExpired(NodeName),
 }
 
 impl Command {
+    /// The level at which the command is encoded in a cluster of `level`.
+    pub fn level_in(&self, level: Level) -> Level {
+        match self {
+            Command::RaiseLevel(to) => level.max(*to),
+            _ => level,
+        }
+    }
+
     /// The command as the leader proposes it. The end of a new token is counted by the leader's clock, because the leader's clock also decides
     /// whether a token that is used has expired.
     pub fn by_clock(self, now_unix_s: u64) -> Self {
@@ -132,6 +144,8 @@ impl fmt::Display for Command {
             Command::Security(_) => f.write_str("keys and tokens"),
             Command::NodeLeft(name) => write!(f, "node {name} left"),
             Command::NodeRemoved(name) => write!(f, "node {name} removed"),
+            Command::RaiseLevel(level) => write!(f, "raise level to {level}"),
+            Command::ServerExpired(name) => write!(f, "node {name} expired"),
             Command::Maintenance { of, .. } => write!(f, "maintenance of {of}"),
             Command::NodeMaintenance { name, on, .. } => {
                 write!(f, "maintenance of node {name} {}", if *on { "on" } else { "off" })

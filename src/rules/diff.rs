@@ -89,7 +89,9 @@ fn changed_servers<'a>(old: &'a RuleSet, new: &'a RuleSet) -> (Servers<'a>, Serv
 
 fn settings(rules: &RuleSet) -> BTreeMap<String, String> {
     let rebalance = rules.rebalance.after.map(|after| ("placement rebalance".to_owned(), DurationText(after).to_string()));
-    ipvs_lines(&rules.ipvs).into_iter().chain(rebalance).collect()
+    let expiry =
+        rules.remove_servers_after.map(|after| ("nodes remove_servers_after".to_owned(), DurationText(after).to_string()));
+    ipvs_lines(&rules.ipvs).into_iter().chain(rebalance).chain(expiry).collect()
 }
 
 fn ipvs_lines(settings: &IpvsSettings) -> BTreeMap<String, String> {

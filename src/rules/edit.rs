@@ -2,9 +2,12 @@
 
 use super::state::RuleSet;
 use crate::base::shared::Shared;
-use crate::model::{IpvsSettings, RealServer, Rebalance, ServerName, Service, ServiceName, VipGroup, VipName};
+use crate::model::{IpvsSettings, RealServer, Rebalance, ServerName, Service, ServiceName, VipGroup, VipName, level::is_default};
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 /// Services that are named where an edit is told in one line.
 const SERVICES_NAMED: usize = 8;
@@ -21,6 +24,9 @@ pub struct RulesEdit {
     rebalance: Option<Rebalance>,
     /// Services that come, go or change.
     services: BTreeMap<ServiceName, ServiceEdit>,
+    /// The new value, where that changes.
+    #[serde(default, skip_serializing_if = "is_default")]
+    remove_servers_after: Option<Option<Duration>>,
 }
 
 /// What becomes of one service.
@@ -53,6 +59,7 @@ impl RulesEdit {
             ipvs: (old.ipvs != new.ipvs).then(|| new.ipvs.clone()),
             rebalance: (old.rebalance != new.rebalance).then_some(new.rebalance),
             services: gone.chain(others).collect(),
+            remove_servers_after: (old.remove_servers_after != new.remove_servers_after).then_some(new.remove_servers_after),
         }
     }
 
@@ -63,10 +70,11 @@ impl RulesEdit {
 
     /// Makes the rule set that it was made for into the new one. What does not change stays shared with all who have it.
     pub fn apply_to(&self, rules: &mut RuleSet) {
-        let Self { vips, ipvs, rebalance, services } = self;
+        let Self { vips, ipvs, rebalance, services, remove_servers_after } = self;
         rules.vips = vips.clone().unwrap_or_else(|| std::mem::take(&mut rules.vips));
         rules.ipvs = ipvs.clone().unwrap_or_else(|| std::mem::take(&mut rules.ipvs));
         rules.rebalance = rebalance.unwrap_or(rules.rebalance);
+        rules.remove_servers_after = remove_servers_after.unwrap_or(rules.remove_servers_after);
         for (name, edit) in services {
             match edit {
                 ServiceEdit::Removed => drop(rules.services.remove(name)),
@@ -96,7 +104,8 @@ impl RulesEdit {
         let vips = self.vips.is_some().then(|| "VIP groups".to_owned());
         let ipvs = self.ipvs.is_some().then(|| "settings of IPVS".to_owned());
         let rebalance = self.rebalance.is_some().then(|| "the spreading of VIP groups".to_owned());
-        [services, vips, ipvs, rebalance].into_iter().flatten().collect::<Vec<_>>().join("; ")
+        let nodes = self.remove_servers_after.is_some().then(|| "the removal of unreachable servers".to_owned());
+        [services, vips, ipvs, rebalance, nodes].into_iter().flatten().collect::<Vec<_>>().join("; ")
     }
 
     /// The services that it touches.

@@ -118,7 +118,7 @@ pub fn web() -> RuleSet {
         vips: [(group.name.clone(), group)].into(),
         services: [(service.name.clone(), service.into())].into(),
         ipvs: IpvsSettings::default(),
-        rebalance: Rebalance::default(),
+        ..RuleSet::default()
     }
 }
 
@@ -200,6 +200,7 @@ prop_compose! {
             services: services.into_iter().map(|service| (service.name.clone(), service.into())).collect(),
             ipvs: IpvsSettings { all: ipvs.into_iter().map(|value: u8| ("conntrack".to_owned(), value.to_string())).collect(), sync: ttl.map(|ttl| ConnectionSync { ttl, ..ConnectionSync::default() }), ..IpvsSettings::default() },
             rebalance: Rebalance { after: rebalance.map(Duration::from_secs) },
+            remove_servers_after: ttl.map(|minutes| Duration::from_secs(60 * u64::from(minutes))),
         }
     }
 }

@@ -72,8 +72,9 @@ impl<'a> Before<'a> {
             Command::NodeJoined(Joining { name, .. })
             | Command::NodeRoles { name, .. }
             | Command::NodeLeft(name)
+            | Command::ServerExpired(name)
             | Command::NodeRemoved(name) => node(name),
-            Command::Init { .. } | Command::Security(_) => Known::Nothing,
+            Command::Init { .. } | Command::Security(_) | Command::RaiseLevel(_) => Known::Nothing,
         };
         Self { command, known, without_quorum: state.without_quorum.clone() }
     }
@@ -106,6 +107,10 @@ impl<'a> Before<'a> {
             }
             (Command::NodeRemoved(name), Known::Node(Some(_))) => {
                 vec![(EventKind::NodeRemoved, name.to_string(), format!("was removed by an administrator on {}", origin.node))]
+            }
+            (Command::ServerExpired(name), Known::Node(Some(_))) => {
+                let text = "was removed: it was unreachable for longer than `remove_servers_after`";
+                vec![(EventKind::NodeRemoved, name.to_string(), text.to_owned())]
             }
             _ => Vec::new(),
         };

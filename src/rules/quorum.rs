@@ -25,8 +25,13 @@ impl ClusterState {
             | Command::Maintenance { .. }
             | Command::NodeMaintenance { .. }
             | Command::NodeLeft(_)
+            | Command::ServerExpired(_)
             | Command::NodeRemoved(_) => self.rules.services.values().filter_map(|service| self.count(service)).collect(),
-            Command::Init { .. } | Command::NodeJoined(_) | Command::NodeRoles { .. } | Command::Security(_) => return,
+            Command::Init { .. }
+            | Command::NodeJoined(_)
+            | Command::NodeRoles { .. }
+            | Command::Security(_)
+            | Command::RaiseLevel(_) => return,
         };
         let rules = &self.rules;
         let wants_one = |name: &ServiceName| rules.services.get(name).is_some_and(|service| service.when_down.quorum.is_some());

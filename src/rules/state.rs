@@ -3,8 +3,8 @@
 use super::security::Security;
 use crate::base::shared::Shared;
 use crate::model::{
-    IpvsSettings, Maintenance, NodeId, NodeName, NodeRecord, RealServer, Rebalance, Role, ServerName, ServerSelector, Service,
-    ServiceName, TimingProfile, VipGroup, VipName, VrrpHmac,
+    IpvsSettings, Level, Maintenance, NodeId, NodeName, NodeRecord, RealServer, Rebalance, Role, ServerName, ServerSelector,
+    Service, ServiceName, TimingProfile, VipGroup, VipName, VrrpHmac, level::is_default,
 };
 use serde::{Deserialize, Serialize};
 use std::{
@@ -47,6 +47,9 @@ pub struct RuleSet {
     /// Whether VIP groups spread over the directors.
     #[serde(default)]
     pub rebalance: Rebalance,
+    /// Members that are only real servers are removed after being unreachable for this long.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub remove_servers_after: Option<Duration>,
 }
 
 impl RuleSet {
@@ -178,6 +181,9 @@ pub struct ClusterState {
     pub security: Security,
     /// The number that was given last. A number is never given twice.
     pub next_node: u64,
+    /// The formats and features that the cluster uses.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub level: Level,
 }
 
 impl ClusterState {

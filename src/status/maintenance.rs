@@ -89,3 +89,17 @@ pub(super) fn note(state: &ClusterState) -> Option<String> {
     let more = if more > 0 { format!(" and {more} more servers are out of service") } else { String::new() };
     (!halted.is_empty()).then(|| format!("{named}{more}, until `lvs-agent enable SERVER`"))
 }
+
+/// Everything that administrators have set beside the rules, one line each.
+pub fn overrides(state: &ClusterState) -> Vec<String> {
+    let nodes = state.nodes_in_maintenance.keys().map(|name| format!("node {name} is in maintenance"));
+    let servers = state.maintenance.iter().flat_map(|(target, set)| {
+        let halt = set.halt.map(|halt| match halt.value {
+            Halt::Drained => format!("server {target} is drained"),
+            Halt::Disabled => format!("server {target} is disabled"),
+        });
+        halt.into_iter()
+            .chain(set.weight.map(|weight| format!("server {target} has weight {} instead of the file's", weight.value.0)))
+    });
+    nodes.chain(servers).collect()
+}

@@ -2,14 +2,14 @@
 
 use crate::{
     model::{NodeId, NodeRecord},
-    raft::{MAX_VOTERS, Precedence, most_voters, precedence},
+    raft::{MAX_VOTERS, Precedence, precedence, voter_limit},
     rules::ClusterState,
 };
 use std::collections::BTreeSet;
 
 /// `None` while directors and witnesses have half of the votes or more.
 ///
-/// It is a note and no problem. Two directors and three real servers are the usual small cluster: all works there, the majority goes only with the last
+/// It is a note and no problem. With one director and some real servers all works, the majority goes only with the last
 /// server, and by default a director then holds the VIP by fallback. A problem that is always there would hide the others, and wake whoever
 /// watches `problems`. What such a cluster cannot do in that hour is to take in a new server, which its operator should know before.
 pub(super) fn note(state: &ClusterState, voters: &BTreeSet<NodeId>) -> Option<String> {
@@ -37,7 +37,7 @@ pub(super) fn note(state: &ClusterState, voters: &BTreeSet<NodeId>) -> Option<St
 
 /// How many more directors and witnesses give them the majority, in a cluster of so many members that has `others` of them.
 fn lacking(others: usize, members: usize) -> usize {
-    let enough = |more: &usize| (others + more) * 2 > most_voters(members + more);
+    let enough = |more: &usize| (others + more) * 2 > voter_limit(members + more, others + more);
     (0..MAX_VOTERS).find(enough).unwrap_or(MAX_VOTERS)
 }
 

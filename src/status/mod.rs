@@ -6,10 +6,12 @@ pub mod maintenance;
 mod majority;
 mod noted;
 pub mod relocation;
+mod replicas;
 mod security;
 mod services;
 pub mod switchover;
 mod unheld;
+pub mod upgrade;
 mod vrrp;
 pub mod warnings;
 
@@ -78,6 +80,7 @@ pub fn status(sources: &StatusInput<'_>) -> Status {
     };
     let misplaced: Vec<String> = status.vips.iter().filter_map(|vip| relocation::note(sources, vip)).collect();
     status.notes.extend(misplaced);
+    status.notes.extend(upgrade::note(state, sources.view));
     status.notes.extend(sources.notes.iter().cloned());
     status.problems = problems(sources, &status, &empty);
     status
@@ -113,6 +116,7 @@ fn cluster(sources: &StatusInput<'_>) -> ClusterStatus {
         term: raft.term,
         voters,
         quorum: raft.quorum,
+        level: state.level,
         security: security::status(sources),
     }
 }
@@ -121,6 +125,7 @@ fn node_status(sources: &StatusInput<'_>, name: &NodeName, id: NodeId) -> NodeSt
     let record = &sources.state.nodes[name];
     let heard = sources.view.nodes.get(name);
     let facts = heard.and_then(|node| node.facts.as_ref());
+    let replica = facts.map(|facts| facts.replica).filter(|replica| replica.applied > 0);
     NodeStatus {
         name: name.clone(),
         address: record.addr,
@@ -135,6 +140,8 @@ fn node_status(sources: &StatusInput<'_>, name: &NodeName, id: NodeId) -> NodeSt
         revision: heard.map_or(0, |node| node.revision),
         withdrawn: facts.is_some_and(|facts| facts.withdrawn),
         maintenance_since_unix_s: sources.state.nodes_in_maintenance.get(name).map(|of| of.since_unix_s),
+        applied_index: replica.map(|replica| replica.applied),
+        state_hash: replica.and_then(|replica| replica.hash).map(|hash| format!("{hash:016x}")),
     }
 }
 
@@ -217,7 +224,7 @@ fn problems(sources: &StatusInput<'_>, status: &Status, empty: &[&ServiceName]) 
     let mut problems = Vec::new();
     if !sources.raft.quorum {
         problems
-            .push("no quorum: rules and verdicts are frozen, forwarding goes on; bring back a majority of the voters".to_owned());
+            .push("no quorum: rules and verdicts are frozen, forwarding goes on; bring back a majority of the voters, or run `lvs-agent recover` on a director if they are gone for good".to_owned());
     }
     let silent = status.nodes.iter().filter(|node| !node.reachable);
     problems.extend(silent.map(|node| format!("node {} is not heard", node.name)));
@@ -230,6 +237,7 @@ fn problems(sources: &StatusInput<'_>, status: &Status, empty: &[&ServiceName]) 
     problems.extend(withdrawn.map(|node| {
         format!("node {} is withdrawn: `systemctl restart lvs-agent` there (or a reboot) puts it back in service", node.name)
     }));
+    problems.extend(replicas::problems(sources.state, sources.view));
     problems.extend(ending_certificates(status, sources.unix_now));
     problems.extend(other_roles(sources));
     problems.extend(sources.raft.refused.clone());
@@ -283,7 +291,7 @@ fn ending_certificates(status: &Status, unix_now: Duration) -> Vec<String> {
     status.nodes.iter().filter_map(ends).collect()
 }
 
-/// The CA was replaced while this node was away, or the cluster was founded anew: no member can tell this node, because neither trusts the other.
+/// The CA was replaced while this node was away, or another cluster has taken its place: no member can tell this node, because neither trusts the other.
 fn untrusted(sources: &StatusInput<'_>) -> Option<String> {
     let words = sources.raft.untrusted.as_ref().filter(|_| sources.raft.refused.is_none())?;
     let todo = if sources.state.security.authorities.issuing.is_none() && !sources.state.cluster_id.is_empty() {

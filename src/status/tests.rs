@@ -49,6 +49,8 @@ impl World {
                 holds: crate::gossip::KeyInventory::default(),
                 withdrawn: false,
                 lacks_scripts: false,
+                build: Default::default(),
+                replica: Default::default(),
             };
             (node.name.clone(), NodeView { live: true, facts: Some(facts), revision: 1, ..NodeView::default() })
         });

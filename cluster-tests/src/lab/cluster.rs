@@ -214,7 +214,7 @@ fn all_vote(members: &[Host]) -> Result<()> {
     if done { Ok(()) } else { bail!("{VOTERS_LIMIT:?} after the cluster served, {voters} of {wanted} voters vote") }
 }
 
-/// An odd number of the nodes votes, at most five.
+/// An odd number of the nodes votes, at most five, and at most three beside two directors.
 fn voters(nodes: usize) -> usize {
     let odd = if nodes.is_multiple_of(2) { nodes.saturating_sub(1) } else { nodes };
     odd.min(5)

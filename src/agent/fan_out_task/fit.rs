@@ -2,7 +2,7 @@
 
 use super::{FanOut, Told};
 use crate::{
-    agent::{fitness::Evidence, hearings::Hearings, projections},
+    agent::{fitness::Evidence, hearings::Hearings, projections, replica_task::Replica},
     clock::BootInstant,
     gossip::ClusterView,
     guard::{GuardGone, GuardHandle},
@@ -83,7 +83,20 @@ impl FanOut {
         let groups = state.rules.vips.iter().filter(|(_, group)| hears && !group.addresses.is_empty()).map(|(vip, _)| vip);
         let unfilled = groups.filter(|vip| !is_here(vip) && is_unknown(vip));
         let unfilled = unfilled.map(|vip| (vip.clone(), UNFILLED, "it does not know the open connections yet".to_owned()));
-        of_kernel.chain(of_tracks).chain(unfilled).collect()
+        let outdated = outdated(*self.sources.replica.borrow());
+        let outdated =
+            state.rules.vips.keys().filter_map(|vip| outdated.map(|(fitness, why)| (vip.clone(), fitness, why.to_owned())));
+        of_kernel.chain(of_tracks).chain(unfilled).chain(outdated).collect()
+    }
+}
+
+/// A director with old rules holds a VIP only where no other one can.
+fn outdated(replica: Replica) -> Option<(Fitness, &'static str)> {
+    if replica.removed {
+        Some((Fitness::NONE, "it was removed from the cluster"))
+    } else {
+        (replica.facts.behind || replica.facts.differs)
+            .then_some((Fitness::LAST_RESORT, "its copy of the cluster's state is out of date"))
     }
 }
 

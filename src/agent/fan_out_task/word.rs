@@ -28,12 +28,13 @@ impl FanOut {
         let neighbours = NeighbourReport::clone(&self.sources.neighbours.borrow_and_update());
         let own_services = self.sources.own_services.borrow_and_update().clone();
         let holds = self.sources.holds.borrow_and_update().clone();
+        let replica = self.sources.replica.borrow_and_update().facts;
         let in_maintenance = projections::in_maintenance(&self.sources.state.borrow(), &self.config.node);
         let unready = in_maintenance.or_else(|| projections::unready(ready, report));
         let own_groups = if roles.has(Role::Director) { groups } else { &[] };
         let (found, found_up) = in_short(self.vote.told(own), self.numberings.told());
         let word = NodeState {
-            facts: Facts { roles: roles.clone(), holds, ..self.facts.clone() },
+            facts: Facts { roles: roles.clone(), holds, replica, ..self.facts.clone() },
             observations: found.into_iter().chain(own_services.all()).collect(),
             found_up,
             in_place: report.in_place.clone(),

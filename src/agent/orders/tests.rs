@@ -30,7 +30,7 @@ async fn a_node_that_is_no_director_makes_no_cluster_and_leaves_nothing_behind()
     ] {
         let dir = Scratch::new();
         let config = config(&dir, roles, "");
-        let Err(AdminError::Refused(why)) = init(&config).await else { panic!("{roles}: not refused") };
+        let Err(AdminError::Refused(why)) = init(&config, Level::MAX).await else { panic!("{roles}: not refused") };
         for words in
             ["r1 is no director: agent.toml says", said, "run `lvs-agent init` on a director, or add \"director\" to `roles`"]
         {
@@ -40,7 +40,7 @@ async fn a_node_that_is_no_director_makes_no_cluster_and_leaves_nothing_behind()
     }
     let dir = Scratch::new();
     let both = config(&dir, "\"real-server\", \"director\"", "");
-    assert!(init(&both).await.is_ok(), "a real server may direct, too");
+    assert!(init(&both, Level::MAX).await.is_ok(), "a real server may direct, too");
 }
 
 #[test]

@@ -290,6 +290,8 @@ fn a_withdrawn_node_says_of_every_vip_that_it_has_and_takes_none_of_them() {
         holds: crate::gossip::KeyInventory::default(),
         withdrawn: false,
         lacks_scripts: false,
+        build: Default::default(),
+        replica: Default::default(),
     };
     let word = |roles: &[Role]| NodeState {
         facts: facts(roles),
@@ -329,6 +331,8 @@ fn the_last_director_in_service_is_warned_of() {
             holds: crate::gossip::KeyInventory::default(),
             withdrawn,
             lacks_scripts: false,
+            build: Default::default(),
+            replica: Default::default(),
         };
         let view = ClusterView { nodes: [(name("d2"), NodeView { live, facts: Some(facts), ..NodeView::default() })].into() };
         undirected(&state, &view, &name("d1"))

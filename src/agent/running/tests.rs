@@ -33,6 +33,7 @@ async fn founder(dir: &Scratch) -> (Arc<AgentConfig>, NodeIdentity, ClusterMembe
     let text = format!("node = \"d1\"\nroles = [\"director\"]\naddress = \"{addr}\"\ndata_dir = \"{}\"\n", data_dir.display());
     let config = Arc::new(AgentConfig::parse("agent.toml", &text, "d1").unwrap());
     let settings = InitSettings {
+        level: crate::model::Level::MAX,
         data_dir: data_dir.clone(),
         name: config.node.clone(),
         roles: config.roles.clone(),
@@ -61,6 +62,7 @@ async fn a_judge_of_servers_that_ends_by_itself_ends_the_member_which_says_so() 
     tasks.spawn("verdicts", &shutdown, judge);
     let report = watch::channel(ReconcileReport::default()).0;
     let running = Running {
+        replacements: mpsc::channel(1).1,
         config,
         identity,
         cluster,

@@ -28,6 +28,8 @@ fn node(text: &str, last: u8, role: crate::model::Role, reachable: bool) -> Node
         revision: if reachable { 7 } else { 6 },
         withdrawn: false,
         maintenance_since_unix_s: None,
+        applied_index: None,
+        state_hash: None,
     }
 }
 
@@ -109,6 +111,7 @@ pub(crate) fn status() -> Status {
             term: 3,
             voters: ["d1", "d2", "r1", "r2", "r3"].map(name).to_vec(),
             quorum: true,
+            level: Default::default(),
             security: SecurityStatus {
                 authority: Some(Fingerprint([0x1a; 32])),
                 key: Some(KeyId(1)),

@@ -86,7 +86,7 @@ Examples:
   lvs-agent leave
   lvs-agent leave --yes                       # without asking, for scripts
   lvs-agent leave --json                      # the node, the cluster that it has left, whether the others were told
-  lvs-agent leave --force                     # the cluster is no more, or was founded anew";
+  lvs-agent leave --force                     # the cluster is no more";
 
 pub(super) const REALSERVER_SCRIPT_HELP: &str = "\
 Prints a script with start, stop and status that does on a machine without an agent what the agent does on real servers: the VIP on the loopback interface as a host \
@@ -210,7 +210,7 @@ Examples:
   lvs-agent node list --json | jq -r '.[] | select(.reachable | not) | .name'";
 
 pub(super) const NODE_REMOVE_HELP: &str = "\
-Takes a node out of the cluster for good, dead or alive. Its certificate is worth nothing at once, and the keys that it knows are replaced. What the agent set up on it \
+Takes nodes out of the cluster for good, dead or alive; all names are checked before the first goes. A node's certificate is worth nothing at once, and the keys that it knows are replaced. What the agent set up on it \
 stays until `lvs-agent leave` is run there. To come back it needs a token. Refused while the others would have no majority without it.
 
 Where certificates come from your own CA ([tls] in agent.toml), the name is kept out, member or not, until `lvs-agent node allow NAME`.
@@ -360,8 +360,8 @@ Examples:
   lvs-agent apply --prune empty.toml             # deletes all rules";
 
 pub(super) const VERSION_HELP: &str = "\
-Says which program this is, and which version the agent that is asked runs; without an agent, why none answers. --json adds the versions of the formats in which nodes \
-must agree to work together (`formats`, `agent_formats`).
+Says which version and commit this program is, and which version the agent that is asked runs; without an agent, why none answers. --json adds the versions of the formats in which nodes \
+must agree to work together (`formats`, `agent_formats`), and the compatibility levels (`max_level`, `agent_max_level`, `agent_level`).
 
 Examples:
   lvs-agent version
@@ -369,6 +369,8 @@ Examples:
 
 pub(super) const EXPORT_HELP: &str = "\
 Writes the cluster's rules as a cluster file. Applying it changes nothing; of a cluster without rules it has none, and `apply` takes that with --prune only.
+
+Drains, disabled servers, weight overrides and nodes in maintenance are not rules. A comment in the file and a warning name them; `lvs-agent backup` saves them.
 
 Examples:
   lvs-agent export > cluster.toml

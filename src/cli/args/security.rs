@@ -85,13 +85,13 @@ pub struct JsonArgs {
 /// Arguments of `node remove`.
 #[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
 pub struct NodeRemoveArgs {
-    /// The node.
-    #[arg(value_name = "NAME")]
-    pub name: NodeName,
+    /// The nodes, with spaces or commas between.
+    #[arg(value_name = "NAME", required = true, value_delimiter = ',')]
+    pub names: Vec<NodeName>,
     /// Do not ask.
     #[arg(long, short)]
     pub yes: bool,
-    /// One JSON object: the node.
+    /// One JSON object for each node, a line each.
     #[arg(long)]
     pub json: bool,
 }

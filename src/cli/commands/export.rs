@@ -1,7 +1,7 @@
 //! `lvs-agent export`
 
 use crate::{
-    api::Client,
+    api::{Client, LEFT_OUT},
     cli::{CommandFailure, Exit, args::ExportArgs, terminal},
 };
 use std::{
@@ -18,7 +18,23 @@ pub(super) async fn run(client: &Client, args: &ExportArgs) -> Result<Exit, Comm
         Some(path) => write(path, &text)
             .map_err(|error| CommandFailure::new(Exit::Failed, format!("cannot write {}: {error}", path.display())))?,
     }
+    warn_of_overrides(&text);
     Ok(Exit::Ok)
+}
+
+/// The file's head lists all of them.
+fn warn_of_overrides(text: &str) {
+    const SHOWN: usize = 10;
+    let left_out: Vec<&str> =
+        text.lines().take_while(|line| !line.is_empty()).filter_map(|line| line.strip_prefix(LEFT_OUT)).collect();
+    if left_out.is_empty() {
+        return;
+    }
+    let lines: String = left_out.iter().take(SHOWN).map(|line| format!("  {line}\n")).collect();
+    let more = if left_out.len() > SHOWN { format!("  and {} more\n", left_out.len() - SHOWN) } else { String::new() };
+    terminal::warn(&format!(
+        "warning: a cluster file has no drains or overrides; `lvs-agent backup` saves these too:\n{lines}{more}"
+    ));
 }
 
 /// The keys of VRRP may be in it, so that a new file is for its owner alone. One that is there already keeps its rights.

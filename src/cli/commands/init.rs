@@ -4,10 +4,11 @@ use super::print_json;
 use crate::{
     api::{Client, InitRequest},
     cli::{CommandFailure, Exit, args::InitArgs, render, terminal},
+    model::Level,
 };
 
 pub(super) async fn run(client: &Client, args: &InitArgs) -> Result<Exit, CommandFailure> {
-    let made = client.init(&InitRequest::default()).await?;
+    let made = client.init(&InitRequest { level: args.level.map(Level) }).await?;
     if args.json {
         print_json(&made)?;
     } else {

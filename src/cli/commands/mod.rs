@@ -1,6 +1,7 @@
 //! The commands that talk to an agent.
 
 mod apply;
+mod backup;
 mod check;
 mod configure;
 mod events;
@@ -14,6 +15,7 @@ mod leave;
 mod maintenance;
 mod node;
 mod plan;
+mod recover;
 mod remote;
 mod restart;
 mod rotate;
@@ -22,6 +24,7 @@ mod status;
 mod switchover;
 mod systemctl;
 mod token;
+mod upgrade;
 mod verify;
 mod version;
 mod withdraw;
@@ -95,6 +98,9 @@ async fn dispatch(args: &Args) -> Result<Exit, CommandFailure> {
             let (client, data_dir) = whatever_agent_toml_says(args, "restart")?;
             restart::run(&client, &data_dir, restart).await
         }
+        CliCommand::Upgrade(command) => upgrade::run(&client(args)?, command).await,
+        CliCommand::Backup(how) => backup::run(&here(args, "backup")?, how).await,
+        CliCommand::Recover(how) => recover::run(&here(args, "recover")?, how).await,
         CliCommand::Status(status) => status::run(&client(args)?, status).await,
         CliCommand::Events(how) => events::run(&client(args)?, how).await,
         CliCommand::Explain(how) => explain::run(&client(args)?, how).await,

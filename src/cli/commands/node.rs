@@ -3,7 +3,12 @@
 use super::{inside, palette, print_json, print_table};
 use crate::{
     api::Client,
-    cli::{CommandFailure, Exit, args::NodeCommand, render, terminal},
+    cli::{
+        CommandFailure, Exit,
+        args::{NodeCommand, NodeRemoveArgs},
+        render, terminal,
+    },
+    model::NodeName,
 };
 
 pub(super) async fn run(client: &Client, command: &NodeCommand) -> Result<Exit, CommandFailure> {
@@ -17,39 +22,7 @@ pub(super) async fn run(client: &Client, command: &NodeCommand) -> Result<Exit, 
                 terminal::print(&render::barred(&status))?;
             }
         }
-        NodeCommand::Remove(args) => {
-            let name = &args.name;
-            let status = inside(client).await?;
-            let foreign = status.cluster.is_some_and(|cluster| cluster.security.authority.is_none());
-            let is_member = status.nodes.iter().any(|node| node.name == *name);
-            // A mistyped name is reported before the question to confirm.
-            if !is_member && !foreign {
-                return Err(CommandFailure::new(
-                    Exit::Refused,
-                    format!("no node is called {name}: `lvs-agent node list` shows them"),
-                ));
-            }
-            let back = if foreign { format!("`lvs-agent node allow {name}`") } else { "a join token".to_owned() };
-            let question = format!("take {name} out of the cluster for good? It needs {back} to come back.");
-            if !args.yes && !terminal::confirm(&question, "say --yes if the node shall go")? {
-                return Err(CommandFailure::new(Exit::Failed, format!("{name} stays")));
-            }
-            client.remove_node(name).await?;
-            if args.json {
-                print_json(&serde_json::json!({ "removed": name }))?;
-            } else {
-                let bar = format!("its certificate lets it in no more until `lvs-agent node allow {name}`\n");
-                let bar = if foreign { bar } else { String::new() };
-                if !is_member {
-                    terminal::print(&format!("{name} was no member: {bar}"))?;
-                    return Ok(Exit::Ok);
-                }
-                terminal::print(&format!(
-                    "{name} is removed: its certificate is worth nothing from now on, and the cluster replaces the keys that it knows\n\
-                     if it still runs, `lvs-agent leave` there puts back what the agent changed on it\n{bar}"
-                ))?;
-            }
-        }
+        NodeCommand::Remove(args) => remove(client, args).await?,
         NodeCommand::Allow(args) => {
             let name = &args.name;
             client.allow_node(name).await?;
@@ -70,4 +43,48 @@ pub(super) async fn run(client: &Client, command: &NodeCommand) -> Result<Exit, 
         }
     }
     Ok(Exit::Ok)
+}
+
+async fn remove(client: &Client, args: &NodeRemoveArgs) -> Result<(), CommandFailure> {
+    let status = inside(client).await?;
+    let foreign = status.cluster.is_some_and(|cluster| cluster.security.authority.is_none());
+    let member = |name: &NodeName| status.nodes.iter().find(|node| node.name == *name);
+    let mut names: Vec<&NodeName> = args.names.iter().collect();
+    // Unreachable voters go first: each makes the majority smaller that the next removal needs.
+    names.sort_by_key(|name| (member(name).map(|node| (node.reachable, !node.voter)), *name));
+    names.dedup();
+    // A mistyped name is reported before anything is asked or removed.
+    if let Some(name) = names.iter().find(|name| member(name).is_none() && !foreign) {
+        return Err(CommandFailure::new(Exit::Refused, format!("no node is called {name}: `lvs-agent node list` shows them")));
+    }
+    if names.len() > 1 && names.contains(&&status.this) {
+        let line = format!("{} is this node: leave it out, and use `lvs-agent leave` for it", status.this);
+        return Err(CommandFailure::new(Exit::Invalid, line));
+    }
+    let listed = |names: &[&NodeName]| names.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(", ");
+    let back = if foreign { "`lvs-agent node allow`" } else { "a join token" };
+    let question = format!("take {} out of the cluster for good? Coming back needs {back}.", listed(&names));
+    if !args.yes && !terminal::confirm(&question, "say --yes if the node shall go")? {
+        return Err(CommandFailure::new(Exit::Failed, "no node was removed"));
+    }
+    for (done, name) in names.iter().enumerate() {
+        client.remove_node(name).await.map_err(|error| {
+            let mut failure = CommandFailure::from(error);
+            failure.lines.extend((names.len() > 1).then(|| format!("not removed: {}", listed(&names[done..]))));
+            failure
+        })?;
+        let bar = format!("its certificate lets it in no more until `lvs-agent node allow {name}`\n");
+        let bar = if foreign { bar } else { String::new() };
+        if args.json {
+            print_json(&serde_json::json!({ "removed": name }))?;
+        } else if member(name).is_none() {
+            terminal::print(&format!("{name} was no member: {bar}"))?;
+        } else {
+            terminal::print(&format!(
+                "{name} is removed: its certificate is worth nothing from now on, and the cluster replaces the keys that it knows\n\
+                 if it still runs, `lvs-agent leave` there puts back what the agent changed on it\n{bar}"
+            ))?;
+        }
+    }
+    Ok(())
 }

@@ -20,20 +20,29 @@ pub(super) async fn run(client: Result<Client, CommandFailure>, args: &VersionAr
             "formats": this.formats,
             "agent": agent.as_ref().map(|agent| &agent.version),
             "agent_formats": agent.as_ref().and_then(|agent| agent.formats.as_ref()),
+            "commit": this.commit,
+            "max_level": this.max_level,
+            "agent_commit": agent.as_ref().and_then(|agent| agent.commit.as_ref()),
+            "agent_max_level": agent.as_ref().map(|agent| agent.max_level),
+            "agent_level": agent.as_ref().and_then(|agent| agent.level),
         }))?;
     } else {
         let running = match agent {
-            Ok(agent) => format!("{} is running{}", agent.version, apart(agent.formats.as_ref())),
+            Ok(agent) => format!("{} is running{}{}", agent.version, commit(&agent), apart(agent.formats.as_ref())),
             Err(why) => why,
         };
-        terminal::print(&format!("lvs-agent {}\nagent: {running}\n", this.version))?;
+        terminal::print(&format!("lvs-agent {}{}\nagent: {running}\n", this.version, commit(&this)))?;
     }
     Ok(Exit::Ok)
 }
 
+fn commit(version: &Version) -> String {
+    version.commit.as_ref().map(|commit| format!(" (commit {commit})")).unwrap_or_default()
+}
+
 /// Which of an agent's formats are not this program's.
 fn apart(agent: Option<&Formats>) -> String {
-    match agent.map(|agent| Formats::this().apart(agent)) {
+    match agent.map(Formats::unsupported) {
         Some(apart) if !apart.is_empty() => format!(", which differs in {}", apart.join(", ")),
         Some(_) | None => String::new(),
     }

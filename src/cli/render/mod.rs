@@ -7,6 +7,7 @@ mod explain;
 mod explain_vip;
 mod grid;
 pub(super) mod ipvs;
+mod lifecycle;
 mod maintenance;
 mod matrix;
 mod plan;
@@ -21,6 +22,7 @@ pub(super) use configure::{Configured, ServiceOutcome, configuration_taken, conf
 pub(super) use event::{event, missing_events};
 pub(super) use explain::{changes, explanation};
 pub(super) use explain_vip::vip_explanation;
+pub(super) use lifecycle::{backup_summary, recovered, upgrade};
 pub(super) use maintenance::consequences;
 pub(super) use matrix::matrix;
 pub(super) use plan::{applied, notes, plan, warnings};

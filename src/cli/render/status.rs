@@ -55,7 +55,7 @@ fn headline(status: &Status, palette: Palette) -> Vec<String> {
         let what = if status.not_started.is_some() { "NOT STARTED" } else { "no cluster" };
         return wrap(&format!("{what}, {seen_from}"), WIDTH);
     };
-    let ClusterStatus { id, revision, leader, term, voters: _, quorum, security } = cluster;
+    let ClusterStatus { id, revision, leader, term, voters: _, quorum, level: _, security } = cluster;
     let leader = leader.as_ref().map_or_else(|| "none".to_owned(), ToString::to_string);
     let first = wrap(&format!("CLUSTER {}, revision {revision}, leader {leader}, term {term}", clean(id)), WIDTH);
     let mut lines: Vec<String> = first.iter().map(|line| palette.paint(Tone::Strong, line)).collect();

@@ -6,6 +6,7 @@ mod cross;
 mod forward;
 mod ipvs;
 mod listener;
+mod nodes;
 mod part_places;
 mod persistence;
 mod places;
@@ -28,7 +29,7 @@ use crate::{
 };
 pub use part_places::PartPlaces;
 use places::HOMES;
-use std::{fmt, path::Path};
+use std::{fmt, path::Path, time::Duration};
 
 /// Longest cluster file.
 pub const MAX_FILE_BYTES: usize = 64 << 20;
@@ -51,6 +52,7 @@ struct Draft {
     services: Vec<service::DraftService>,
     ipvs: IpvsSettings,
     rebalance: Rebalance,
+    remove_servers_after: Option<Duration>,
 }
 
 impl Draft {
@@ -61,8 +63,9 @@ impl Draft {
         let ipvs = root.table("ipvs", "[ipvs]", findings).map(|table| ipvs::read(table, findings)).unwrap_or_default();
         let placement = root.table("placement", "[placement]", findings);
         let rebalance = placement.map(|table| preference::read_rebalance(table, findings)).unwrap_or_default();
+        let remove_servers_after = root.table("nodes", "[nodes]", findings).and_then(|table| nodes::read(table, findings));
         root.finish_knowing(&HOMES, findings);
-        Self { vips, services, ipvs, rebalance }
+        Self { vips, services, ipvs, rebalance, remove_servers_after }
     }
 
     /// The rule set, if nothing is missing.
@@ -74,6 +77,7 @@ impl Draft {
             services: services?.into_iter().map(|service| (service.name.clone(), service.into())).collect(),
             ipvs: self.ipvs,
             rebalance: self.rebalance,
+            remove_servers_after: self.remove_servers_after,
         })
     }
 }
@@ -90,7 +94,8 @@ pub fn to_toml(rules: &RuleSet) -> String {
     let services = rules.services.values().map(|service| part(&|out| service::write(out, service)));
     let ipvs = part(&|out| ipvs::write(out, &rules.ipvs));
     let placement = part(&|out| preference::write_rebalance(out, rules.rebalance));
-    vips.chain(services).chain([ipvs, placement]).filter(|part| !part.is_empty()).collect::<Vec<_>>().join("\n")
+    let nodes = part(&|out| nodes::write(out, rules.remove_servers_after));
+    vips.chain(services).chain([ipvs, placement, nodes]).filter(|part| !part.is_empty()).collect::<Vec<_>>().join("\n")
 }
 
 /// Reads a cluster file's text. `file` is its name in messages.

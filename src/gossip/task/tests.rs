@@ -41,6 +41,8 @@ fn word(addr: SocketAddr, revision: u64) -> NodeState {
         holds: crate::gossip::KeyInventory::default(),
         withdrawn: false,
         lacks_scripts: false,
+        build: Default::default(),
+        replica: Default::default(),
     };
     NodeState {
         facts,

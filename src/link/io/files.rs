@@ -35,8 +35,14 @@ const TRUSTED: &str = "trusted.crt";
 const AHEAD: &str = "ahead.crt";
 /// The Raft log; written by `raft`.
 pub const RAFT_LOG: &str = "raft.redb";
+/// The log before its last replacement by a recovery or a resynchronisation; written by `raft`.
+pub const REPLACED_RAFT_LOG: &str = "raft.redb.replaced";
 /// Which cluster this node is in, under which number; written by `members`.
 pub const IDENTITY: &str = "identity.json";
+/// The address at which the cluster last knew this node; written by `members`.
+pub const ADDRESS: &str = "address";
+/// This machine is a clone of the node at the address in this file; written by `members`.
+pub const CLONE_MARKER: &str = "clone-of";
 const SESSION: &str = "session-";
 const SESSIONS: [&str; 2] = ["gossip", "guard"];
 
@@ -265,7 +271,7 @@ pub fn bundle(key: &[u8], certificate: &[u8], authorities: &[Vec<u8>]) -> Zeroiz
 pub fn forget(data_dir: &Path) -> Result<(), FileError> {
     keep_authorities(data_dir, &[])?;
     store::wipe(&data_dir.join(NODE_KEY))?;
-    for file in [CERTIFICATE, TRUSTED, AHEAD] {
+    for file in [CERTIFICATE, TRUSTED, AHEAD, ADDRESS, CLONE_MARKER, REPLACED_RAFT_LOG] {
         durable::remove(&data_dir.join(file))?;
     }
     for which in SESSIONS {

@@ -27,6 +27,10 @@ pub enum FrameError {
     Codec(#[source] CodecError),
 }
 
+/// Between nodes, frames hold only hellos and opaque bytes, which are the same at every level. The
+/// guard's channel carries whole VIP groups, and has a version of its own.
+const LEVEL: crate::model::Level = crate::model::Level::MAX;
+
 /// Reads one value. `None`: the stream ended between two frames.
 ///
 /// Not cancel-safe: bytes read by a call that is dropped are lost. Give a reader a task of its own. Waits as long as the other side does;
@@ -45,7 +49,7 @@ pub async fn read_frame<T: DeserializeOwned>(
     if body.len() < bytes {
         return Err(ended_inside_a_frame());
     }
-    codec::decode(&body, limit).map(Some).map_err(FrameError::Codec)
+    codec::decode_at(&body, LEVEL, limit).map(Some).map_err(FrameError::Codec)
 }
 
 /// Writes one value and flushes. Not cancel-safe: a call that is dropped may have written half a frame.
@@ -54,7 +58,7 @@ pub async fn write_frame<T: Serialize>(
     value: &T,
     limit: usize,
 ) -> Result<(), FrameError> {
-    let body = Zeroizing::new(codec::encode(value, limit.min(u32::MAX as usize)).map_err(FrameError::Codec)?);
+    let body = Zeroizing::new(codec::encode_at(value, LEVEL, limit.min(u32::MAX as usize)).map_err(FrameError::Codec)?);
     let length = u32::try_from(body.len()).expect("encode was told this limit");
     // One buffer, one write: a frame is not split into two packets for its length.
     let mut frame = Zeroizing::new(Vec::with_capacity(4 + body.len()));

@@ -40,6 +40,7 @@ impl Director {
         let free = std::net::TcpListener::bind((std::net::Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap();
         let config = config(dir.path(), free, "");
         let settings = InitSettings {
+            level: crate::model::Level::MAX,
             data_dir: dir.path().to_owned(),
             name: config.node.clone(),
             roles: config.roles.clone(),

@@ -72,6 +72,7 @@ impl ClusterMember {
         let raft = RaftNode::start(raft, membership_observer, live, shutdown.clone()).await?;
         let inner = Inner {
             raft: raft.clone(),
+            addr,
             data_dir,
             identity,
             recent_admissions: Default::default(),

@@ -99,6 +99,7 @@ impl Member {
 
     fn founding(&self) -> InitSettings {
         InitSettings {
+            level: crate::model::Level::MAX,
             data_dir: self.dir.path().to_owned(),
             name: self.name.clone(),
             roles: roles(),

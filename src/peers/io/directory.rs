@@ -1,18 +1,20 @@
 //! The members of the cluster, as this node knows them at this moment.
 
 use crate::{
+    clock::{BootClock, Clock},
     link::certificate::Certificate,
-    model::{NodeId, NodeName},
+    model::{Level, NodeId, NodeName},
     peers::{
         hello::HelloRefusal,
         identify::{BootstrapPeer, KnownMembers, PeerStatus},
+        sightings::Sightings,
     },
     rules::ClusterState,
 };
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
-    sync::Arc,
+    sync::{Arc, Mutex, MutexGuard},
 };
 use tokio::sync::watch;
 
@@ -33,17 +35,23 @@ pub struct Directory {
     cluster_id: Arc<str>,
     published: watch::Receiver<Published>,
     bootstrap_peers: Arc<[BootstrapPeer]>,
+    sightings: Arc<Mutex<Sightings>>,
 }
 
 impl Directory {
     /// The directory of this cluster.
     pub fn new(cluster_id: &str, published: watch::Receiver<Published>, bootstrap_peers: &[BootstrapPeer]) -> Self {
-        Self { cluster_id: cluster_id.into(), published, bootstrap_peers: bootstrap_peers.into() }
+        Self { cluster_id: cluster_id.into(), published, bootstrap_peers: bootstrap_peers.into(), sightings: Arc::default() }
     }
 
     /// The cluster.
     pub fn cluster_id(&self) -> &str {
         &self.cluster_id
+    }
+
+    /// The cluster's level, as far as this node has applied the log.
+    pub fn level(&self) -> Level {
+        self.published.borrow().state.level
     }
 
     /// The members when this node joined.
@@ -69,9 +77,36 @@ impl Directory {
         self.published.borrow().voters.contains(&id)
     }
 
-    /// The address of the member with this number.
+    /// The address of the member with this number: the one it has announced, else the recorded one.
     pub fn address_of(&self, id: NodeId) -> Option<SocketAddr> {
-        self.look(|known| known.state.node_by_id(id).map(|record| record.addr))
+        let moved = self.moved().get(&id).copied();
+        self.look(|known| known.state.node_by_id(id).map(|record| moved.unwrap_or(record.addr)))
+    }
+
+    /// Reaches a member at `addr` for a while, although the state has another address for it.
+    pub fn note_move(&self, id: NodeId, addr: SocketAddr) {
+        self.sightings().note_move(id, addr, BootClock.now());
+    }
+
+    /// The addresses of [`Directory::note_move`].
+    pub fn moved(&self) -> BTreeMap<NodeId, SocketAddr> {
+        self.sightings().moved(BootClock.now()).collect()
+    }
+
+    /// Notes a connection from an address that is no member's.
+    pub(super) fn note_caller(&self, ip: IpAddr) {
+        self.sightings().note_caller(ip.to_canonical(), BootClock.now());
+    }
+
+    /// The machines that have connected lately without being known as members, assuming that they
+    /// listen at the port of the member `me`. A director that this node has not heard of is one.
+    pub fn unknown_callers(&self, me: NodeId) -> Vec<SocketAddr> {
+        let Some(own) = self.address_of(me) else { return Vec::new() };
+        self.sightings().callers(BootClock.now()).map(|ip| SocketAddr::new(ip, own.port())).collect()
+    }
+
+    fn sightings(&self) -> MutexGuard<'_, Sightings> {
+        self.sightings.lock().expect("no holder of this lock panics")
     }
 
     /// How many members there are besides this one, which may be none any more.
@@ -84,8 +119,11 @@ impl Directory {
 
     /// Whether a member has this address.
     pub fn is_members(&self, address: IpAddr) -> bool {
+        let has_moved_there = self.moved().values().any(|addr| addr.ip() == address);
         self.look(|known| {
-            known.state.node_at(address).is_some() || known.bootstrap_peers.iter().any(|met| met.addr.ip() == address)
+            has_moved_there
+                || known.state.node_at(address).is_some()
+                || known.bootstrap_peers.iter().any(|met| met.addr.ip() == address)
         })
     }
 

@@ -13,7 +13,7 @@ use crate::{
         io::handshake,
         tls::Credentials,
     },
-    model::{Fingerprint, NodeId},
+    model::{Fingerprint, Level, NodeId},
     peers::{
         hello::HelloRefusal,
         question::{AnswerFrame, Ask, MAX_FRAME_BYTES, QuestionFrame, travel_time},
@@ -85,6 +85,8 @@ struct Inner {
     removed: watch::Sender<Option<HelloRefusal>>,
     removal_reports: Mutex<RemovalReports>,
     untrusted: watch::Sender<Option<String>>,
+    /// See [`Peers::require_level`].
+    required_level: Mutex<Level>,
 }
 
 impl Peers {
@@ -104,9 +106,9 @@ impl Peers {
     }
 
     fn new(who: LocalSide, credentials: Option<Credentials>) -> Self {
-        let (idle, connecting, refusals, removal_reports) = Default::default();
+        let (idle, connecting, refusals, removal_reports, required_level) = Default::default();
         let (removed, untrusted) = (watch::channel(None).0, watch::channel(None).0);
-        let inner = Inner { who, credentials, idle, connecting, refusals, removed, removal_reports, untrusted };
+        let inner = Inner { who, credentials, idle, connecting, refusals, removed, removal_reports, untrusted, required_level };
         Self { inner: Arc::new(inner) }
     }
 

@@ -12,7 +12,7 @@ use crate::{
         frame::{read_frame, write_frame},
         tls::Credentials,
     },
-    model::{NodeId, NodeName},
+    model::{Level, NodeId, NodeName},
     peers::{
         hello::{Hello, HelloRefusal, MAX_HELLO_BYTES, PROTOCOL_VERSION, Welcome},
         question::{AnswerFrame, MAX_FRAME_BYTES, MAX_STRANGERS_QUESTION_BYTES, QuestionFrame, Topic},
@@ -132,8 +132,11 @@ pub async fn serve(listener: TcpListener, port: Port, shutdown: CancellationToke
         // Connections from a member's address are never refused for failures: otherwise a machine that borrows the address for a moment could shut
         // the member out.
         let whose = whose(&port, from.ip());
-        if limits.wait(from.ip()).is_some() && whose == AddressClass::Strangers {
-            continue;
+        if whose == AddressClass::Strangers {
+            port.directory.note_caller(from.ip());
+            if limits.wait(from.ip()).is_some() {
+                continue;
+            }
         }
         let Some(slot) = limits.enter(from.ip(), whose) else { continue };
         let (port, limits, shutdown) = (port.clone(), limits.clone(), shutdown.clone());
@@ -242,20 +245,29 @@ async fn meet(stream: TcpStream, port: &Port) -> Result<(Stream, Asker), NoConve
     let hello = read_frame::<Hello>(&mut stream, MAX_HELLO_BYTES).await.map_err(|e| reason(&e))?;
     // A client that only tests whether the port is open does no harm.
     let hello = hello.ok_or(NoConversation::Harmless)?;
-    let met = refuse(&hello, port.directory.cluster_id(), port.me).map_or_else(|| who(&hello, certificate, port), Err);
+    let refusal =
+        wrong_version(hello.version, port.directory.level()).or_else(|| refuse(&hello, port.directory.cluster_id(), port.me));
+    let met = refusal.map_or_else(|| who(&hello, certificate, port), Err);
     let welcome = met.as_ref().map_or_else(|refusal| Welcome::No(refusal.clone()), |_| Welcome::Welcome);
     write_frame(&mut stream, &welcome, MAX_HELLO_BYTES).await.map_err(|_| NoConversation::Harmless)?;
     match met {
         Ok(asker) => Ok((stream, asker)),
         Err(HelloRefusal::SomebodyElse { .. }) => Err(NoConversation::Harmless),
+        // A node that does not know the cluster's level yet calls again at once.
+        Err(HelloRefusal::WrongVersion { .. }) if Level::of_format(hello.version, PROTOCOL_VERSION).is_some() => {
+            Err(NoConversation::Harmless)
+        }
         Err(refusal) => Err(NoConversation::Reason(refusal.to_string())),
     }
 }
 
+/// Accepts the versions from the cluster's level up to this build's: this node may be the one that lags.
+fn wrong_version(version: u16, cluster: Level) -> Option<HelloRefusal> {
+    let is_accepted = Level::of_format(version, PROTOCOL_VERSION).is_some_and(|level| level >= cluster);
+    (!is_accepted).then(|| HelloRefusal::WrongVersion { theirs: cluster.format(PROTOCOL_VERSION) })
+}
+
 fn refuse(hello: &Hello, cluster_id: &str, me: NodeId) -> Option<HelloRefusal> {
-    if hello.version != PROTOCOL_VERSION {
-        return Some(HelloRefusal::WrongVersion { theirs: PROTOCOL_VERSION });
-    }
     if hello.cluster_id.as_deref().is_some_and(|theirs| theirs != cluster_id) {
         return Some(HelloRefusal::WrongCluster { theirs: cluster_id.to_owned() });
     }
@@ -303,7 +315,11 @@ mod tests {
     #[test]
     fn other_versions_other_clusters_and_words_for_a_former_number_are_refused() {
         let newer = Hello { version: PROTOCOL_VERSION + 1, ..hello() };
-        assert_eq!(refuse(&newer, "a", NodeId(1)), Some(HelloRefusal::WrongVersion { theirs: PROTOCOL_VERSION }));
+        assert_eq!(wrong_version(newer.version, Level::FIRST), None, "the caller has applied the finish first");
+        let wanted = |theirs| Some(HelloRefusal::WrongVersion { theirs });
+        assert_eq!(wrong_version(PROTOCOL_VERSION, Level(2)), wanted(PROTOCOL_VERSION + 1));
+        assert_eq!(wrong_version(PROTOCOL_VERSION - 1, Level::FIRST), wanted(PROTOCOL_VERSION));
+        assert_eq!(wrong_version(Level::MAX.format(PROTOCOL_VERSION) + 1, Level::FIRST), wanted(PROTOCOL_VERSION));
         assert_eq!(refuse(&hello(), "b", NodeId(1)), Some(HelloRefusal::WrongCluster { theirs: "b".to_owned() }));
         assert_eq!(refuse(&hello(), "a", NodeId(7)), Some(HelloRefusal::SomebodyElse { theirs: NodeId(7) }));
     }

@@ -4,14 +4,16 @@
 //! silently: the node would forget a vote or an entry that it has promised to keep.
 
 use super::store_error::StoreError;
+pub use crate::raft::message::StoredSnapshot;
 use crate::{
     base::io::durable::{if_there, sync_parent},
     link::codec::CodecError,
+    model::Level,
     raft::{
         message::{MAX_ENTRY_BYTES, MAX_SNAPSHOT_BYTES},
         record::{self, BadRecord},
-        types::{Entry, LogId, SnapshotMeta, Vote},
-        wire::{self, Wire, Wired},
+        types::{Entry, LogId, Vote},
+        wire::{Wire, Wired},
     },
 };
 use openraft::entry::RaftEntry;
@@ -19,13 +21,14 @@ use redb::{Database, DatabaseError, ReadableDatabase, ReadableTable, TableDefini
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{
     collections::BTreeMap,
-    fmt, fs, io,
+    fs, io,
     os::unix::fs::{OpenOptionsExt, PermissionsExt},
     panic::{AssertUnwindSafe, catch_unwind},
     path::{Path, PathBuf},
 };
 
-/// Raised when what a record holds changes its meaning.
+/// The format at level 1. The stamp rises with the first record of a higher level, so that an older
+/// build refuses the file.
 pub const FORMAT: u32 = 15;
 /// Log id, vote, stamp: a few numbers and a cluster id.
 const MAX_SMALL_BYTES: usize = 1 << 10;
@@ -49,9 +52,17 @@ pub struct LogOwner {
 }
 
 impl LogOwner {
-    /// A log of the present format.
+    /// A log of level 1.
     pub fn new(cluster_id: &str, node_id: u64) -> Self {
         Self { format: FORMAT, cluster_id: cluster_id.to_owned(), node_id }
+    }
+
+    fn level(&self) -> Option<Level> {
+        Level::of_format(u16::try_from(self.format).ok()?, u16::try_from(FORMAT).ok()?)
+    }
+
+    fn at(&self, level: Level) -> Self {
+        Self { format: format_at(level), ..self.clone() }
     }
 
     fn describe(&self) -> String {
@@ -59,26 +70,16 @@ impl LogOwner {
     }
 }
 
-/// A snapshot as it lies on disk and goes over the network. It holds secrets, so Debug tells its length only.
-#[derive(Clone, PartialEq, Serialize, Deserialize)]
-pub struct StoredSnapshot {
-    /// Up to where, and the membership there.
-    #[serde(with = "wire")]
-    pub meta: SnapshotMeta,
-    /// The state, encoded by the state machine.
-    #[serde(with = "serde_bytes")]
-    pub data: Vec<u8>,
-}
-
-impl fmt::Debug for StoredSnapshot {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("StoredSnapshot").field("meta", &self.meta).field("bytes", &self.data.len()).finish()
-    }
+/// The log's format at `level`.
+pub fn format_at(level: Level) -> u32 {
+    FORMAT + u32::from(level.0) - 1
 }
 
 /// Everything in the file.
 #[derive(Debug, Default)]
 pub struct Contents {
+    /// The highest level of its records.
+    pub level: Level,
     /// Last vote.
     pub vote: Option<Vote>,
     /// The committed index, as of some moment before the end.
@@ -110,6 +111,8 @@ pub enum DiskChange {
     Committed(Option<LogId>),
     /// A snapshot's record.
     Snapshot(Vec<u8>),
+    /// Records of this level follow.
+    Level(Level),
 }
 
 /// The open file.
@@ -117,6 +120,7 @@ pub enum DiskChange {
 pub struct Disk {
     database: Database,
     path: PathBuf,
+    owner: LogOwner,
 }
 
 impl Disk {
@@ -129,6 +133,21 @@ impl Disk {
         if path.try_exists().map_err(io("create"))? {
             return Err(StoreError::Exists { path: path.to_owned() });
         }
+        Self::build(path, stamp, &[])
+    }
+
+    /// Puts a new log in the place of whatever is at `path`, which stays as `kept`.
+    ///
+    /// # Errors
+    /// What the file system says.
+    pub fn replace(path: &Path, kept: &Path, stamp: &LogOwner, content: &[DiskChange]) -> Result<(), StoreError> {
+        let linked = if_there(fs::remove_file(kept)).and_then(|()| if_there(fs::hard_link(path, kept)));
+        linked.map_err(|source| StoreError::Io { path: path.to_owned(), doing: "replace", source })?;
+        Self::build(path, stamp, content)
+    }
+
+    fn build(path: &Path, stamp: &LogOwner, content: &[DiskChange]) -> Result<(), StoreError> {
+        let io = |doing| move |source| StoreError::Io { path: path.to_owned(), doing, source };
         let unfinished = path.with_extension("new");
         if_there(fs::remove_file(&unfinished)).map_err(io("create"))?;
         let failed = |error: redb::Error| failure(path, "create", error);
@@ -136,8 +155,11 @@ impl Disk {
         let backend = FileBackend::new(file).map_err(|e| failed(e.into()))?;
         let mut builder = redb::Builder::new();
         let database = builder.set_cache_size(CACHE_BYTES).create_with_backend(backend).map_err(|e| failed(e.into()))?;
-        let disk = Self { database, path: path.to_owned() };
+        let disk = Self { database, path: path.to_owned(), owner: stamp.clone() };
         disk.initialise(stamp).map_err(failed)?;
+        if !content.is_empty() {
+            disk.write(content)?;
+        }
         drop(disk);
         fs::rename(&unfinished, path).map_err(io("create"))?;
         sync_parent(path).map_err(io("create"))
@@ -156,8 +178,7 @@ impl Disk {
         let mut transaction = self.database.begin_write()?;
         transaction.set_two_phase_commit(true);
         transaction.open_table(LOG)?;
-        let sealed = record::seal("stamp", stamp, MAX_SMALL_BYTES).map_err(|e| redb::Error::Corrupted(e.to_string()))?;
-        transaction.open_table(SMALL)?.insert("stamp", sealed.as_slice())?;
+        transaction.open_table(SMALL)?.insert("stamp", seal_stamp(stamp)?.as_slice())?;
         transaction.commit()?;
         Ok(())
     }
@@ -181,7 +202,7 @@ impl Disk {
             doing: "open",
             source,
         })?;
-        let disk = Self { database: open_database(path)?, path: path.to_owned() };
+        let disk = Self { database: open_database(path)?, path: path.to_owned(), owner: expected.clone() };
         let read = catch_unwind(AssertUnwindSafe(|| disk.read(expected)));
         let contents = read.unwrap_or_else(|_| Err(damaged(path, "reading it fails on an internal check")))?;
         contents.verify().map_err(|what| damaged(path, what))?;
@@ -194,8 +215,8 @@ impl Disk {
         let small = transaction.open_table(SMALL).map_err(|e| failed(e.into()))?;
         let stamp: LogOwner =
             self.value(&small, "stamp", MAX_SMALL_BYTES)?.ok_or_else(|| damaged(&self.path, "it does not say whose it is"))?;
-        self.check_stamp(&stamp, expected)?;
         let mut contents = Contents {
+            level: self.check_stamp(&stamp, expected)?,
             vote: self.small(&small, "vote")?,
             committed: self.small(&small, "committed")?,
             purged: self.small(&small, "purged")?,
@@ -212,15 +233,15 @@ impl Disk {
         Ok(contents)
     }
 
-    fn check_stamp(&self, found: &LogOwner, expected: &LogOwner) -> Result<(), StoreError> {
-        if found.format != FORMAT {
-            return Err(StoreError::Format { path: self.path.clone(), found: found.format, known: FORMAT });
-        }
-        if found != expected {
+    fn check_stamp(&self, found: &LogOwner, expected: &LogOwner) -> Result<Level, StoreError> {
+        let Some(level) = found.level() else {
+            return Err(StoreError::Format { path: self.path.clone(), found: found.format, known: format_at(Level::MAX) });
+        };
+        if *found != expected.at(level) {
             let (found, expected) = (found.describe(), expected.describe());
             return Err(StoreError::Foreign { path: self.path.clone(), found, expected });
         }
-        Ok(())
+        Ok(level)
     }
 
     fn small<T: Wire>(
@@ -273,6 +294,7 @@ impl Disk {
                     DiskChange::Committed(Some(id)) => drop(small.insert("committed", seal_small("committed", id)?.as_slice())?),
                     DiskChange::Committed(None) => drop(small.remove("committed")?),
                     DiskChange::Snapshot(sealed) => drop(small.insert("snapshot", sealed.as_slice())?),
+                    DiskChange::Level(level) => drop(small.insert("stamp", seal_stamp(&self.owner.at(*level))?.as_slice())?),
                 }
             }
         }
@@ -320,6 +342,10 @@ pub fn seal_snapshot(snapshot: &StoredSnapshot) -> Result<Vec<u8>, CodecError> {
 
 fn seal_small<T: Wire>(place: &str, value: &T) -> Result<Vec<u8>, redb::Error> {
     record::seal(place, &value.to_wire(), MAX_SMALL_BYTES).map_err(|error| redb::Error::Corrupted(error.to_string()))
+}
+
+fn seal_stamp(stamp: &LogOwner) -> Result<Vec<u8>, redb::Error> {
+    record::seal("stamp", stamp, MAX_SMALL_BYTES).map_err(|error| redb::Error::Corrupted(error.to_string()))
 }
 
 fn entry_place(index: u64) -> String {

@@ -6,12 +6,13 @@ use super::{
     writer::{DurabilitySender, LogCommand, LogWriter, QUEUE},
 };
 use crate::{
-    link::io::files::RAFT_LOG as FILE,
+    link::{io::files::RAFT_LOG as FILE, packed},
+    model::Level,
     raft::{
         effective_membership::StoredMemberships,
         membership_observer::MembershipObserver,
         message::APPEND_BYTES,
-        types::{Entry, LogId, StoredMembership, TypeConfig, Vote},
+        types::{Entry, LogId, StoredMembership, TypeConfig, Vote, level_of},
     },
 };
 use openraft::{
@@ -35,11 +36,22 @@ const SINK_DEADLINE: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 struct LogInMemory {
+    level: Level,
     vote: Option<Vote>,
     committed: Option<LogId>,
     purged: Option<LogId>,
     /// Every entry with the length of its record. Snapshots keep them few.
     entries: BTreeMap<u64, (Entry, usize)>,
+}
+
+impl LogInMemory {
+    fn has(&self, id: &LogId) -> bool {
+        match self.purged {
+            Some(purged) if id.index == purged.index => *id == purged,
+            Some(purged) if id.index < purged.index => *id < purged,
+            _ => self.entries.get(&id.index).is_some_and(|(entry, _)| entry.log_id == *id),
+        }
+    }
 }
 
 /// The log. Clones share it.
@@ -48,6 +60,7 @@ pub struct LogStore {
     memory: Arc<Mutex<LogInMemory>>,
     commands: mpsc::Sender<LogCommand>,
     failure: watch::Receiver<Option<Arc<StoreError>>>,
+    slow_commits: watch::Receiver<Option<Duration>>,
     path: Arc<PathBuf>,
 }
 
@@ -76,6 +89,7 @@ impl LogStore {
     ) -> Result<(Self, Option<StoredSnapshot>), StoreError> {
         let (commands, receiver) = mpsc::channel(QUEUE);
         let (failure_sender, failure) = watch::channel(None);
+        let (slow_sender, slow_commits) = watch::channel(None);
         let writer = LogWriter {
             disk,
             path: path.clone(),
@@ -87,19 +101,55 @@ impl LogStore {
             failure: failure_sender,
             committed: contents.committed,
             committed_due: None,
+            slow_disk: Default::default(),
+            slow_commits: slow_sender,
+            recheck_due: None,
         };
         let (told, was_told) = oneshot::channel();
         writer.spawn(told).map_err(|source| StoreError::Io { path: path.clone(), doing: "write", source })?;
         let stopped = || StoreError::Stopped { path: path.clone() };
         was_told.await.map_err(|_| stopped())?.map_err(|error| Arc::try_unwrap(error).unwrap_or_else(|_| stopped()))?;
-        let Contents { vote, committed, purged, snapshot, entries } = contents;
-        let memory = Arc::new(Mutex::new(LogInMemory { vote, committed, purged, entries }));
-        Ok((Self { memory, commands, failure, path: Arc::new(path) }, snapshot))
+        let Contents { level, vote, committed, purged, snapshot, entries } = contents;
+        let memory = Arc::new(Mutex::new(LogInMemory { level, vote, committed, purged, entries }));
+        Ok((Self { memory, commands, failure, slow_commits, path: Arc::new(path) }, snapshot))
     }
 
     /// The first failure, once there is one. Nothing is stored after it.
     pub fn failure(&self) -> watch::Receiver<Option<Arc<StoreError>>> {
         self.failure.clone()
+    }
+
+    /// How long commits take, if the disk is slow.
+    pub fn slow_commits(&self) -> Option<Duration> {
+        *self.slow_commits.borrow()
+    }
+
+    /// The last vote that was saved.
+    pub fn vote(&self) -> Option<Vote> {
+        self.memory().vote
+    }
+
+    /// Whether the log has this entry, or a snapshot that may hold it.
+    pub fn has(&self, id: &LogId) -> bool {
+        self.memory().has(id)
+    }
+
+    /// Whether a log with this entry lacks some entry that this node knows to be committed.
+    pub fn contradicts_committed(&self, id: &LogId) -> bool {
+        let memory = self.memory();
+        memory.committed.max(memory.purged).is_some_and(|committed| match id.index <= committed.index {
+            true => !memory.has(id),
+            false => *id < committed,
+        })
+    }
+
+    /// Has the stamp raised before the first record of a higher level is written.
+    async fn raise_level(&self, level: Level) -> io::Result<()> {
+        if level > self.memory().level {
+            self.commands.send(LogCommand::Level(level)).await.map_err(|_| self.stopped())?;
+            self.memory().level = level;
+        }
+        Ok(())
     }
 
     /// Length of all entries that are held.
@@ -114,6 +164,7 @@ impl LogStore {
     pub async fn save_snapshot(&self, snapshot: &StoredSnapshot) -> io::Result<()> {
         let sealed = seal_snapshot(snapshot).map_err(|error| self.too_long("a snapshot", &error))?;
         let (end, membership) = (snapshot.meta.last_log_id, snapshot.meta.last_membership.clone());
+        self.raise_level(packed::level_of(&snapshot.data)).await?;
         self.ask(|done| LogCommand::Snapshot { end, membership, sealed, done }).await
     }
 
@@ -233,6 +284,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             held.push((index, (entry, record.len())));
             sealed.push((index, record));
         }
+        self.raise_level(held.iter().map(|(_, (entry, _))| level_of(entry)).max().unwrap_or_default()).await?;
         self.memory().entries.extend(held);
         self.commands.send(LogCommand::Append { sealed, memberships, done }).await.map_err(|_| self.stopped())
     }

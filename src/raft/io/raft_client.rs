@@ -2,6 +2,7 @@
 
 use crate::{
     clock::{BootClock, Clock},
+    link::packed,
     model::NodeId,
     peers::{CallError, Directory, Peers},
     raft::{
@@ -10,7 +11,7 @@ use crate::{
         message::{RaftAnswer, RaftRequest},
         recipients::Recipients,
         timing::RaftTiming,
-        types::{RaftMember, TypeConfig, Vote},
+        types::{RaftMember, TypeConfig, Vote, level_of},
     },
 };
 use openraft::{
@@ -142,6 +143,7 @@ impl RaftNetworkV2<TypeConfig> for RaftClient {
         // openraft allows one heartbeat's time, which a slow disk exceeds at every entry; heartbeats themselves it bounds on its own.
         let within = option.hard_ttl().max(self.append_within);
         let ours = request.vote;
+        self.peers.require_level(request.entries.iter().map(level_of).max().unwrap_or_default());
         match self.call(RaftRequest::Append { request, is_backed: self.backing.is_backed() }, within).await? {
             RaftAnswer::Append(AppendEntriesResponse::HigherVote(theirs)) => {
                 Ok(AppendEntriesResponse::HigherVote(self.later_vote(theirs, &ours)?))
@@ -171,6 +173,7 @@ impl RaftNetworkV2<TypeConfig> for RaftClient {
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let is_backed = self.backing.is_backed();
+        self.peers.require_level(packed::level_of(&snapshot.snapshot));
         let request = RaftRequest::Snapshot { vote, is_backed, meta: snapshot.meta, data: snapshot.snapshot };
         tokio::select! {
             // Cancel-safe: a call that is dropped drops its connection.

@@ -3,7 +3,10 @@
 use super::{disk::StoredSnapshot, log_store::LogStore};
 use crate::{
     clock::thread_cpu_us,
-    link::{codec::CodecError, packed},
+    link::{
+        codec::{self, CodecError},
+        packed,
+    },
     model::{Event, NodeId},
     peers::Published,
     raft::{
@@ -19,13 +22,14 @@ use openraft::{
     entry::RaftEntry,
     storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine, Snapshot},
 };
+use ring::digest::{Context, SHA256};
 use std::{
     io,
     sync::{Arc, Mutex},
 };
 use tokio::sync::{broadcast, watch};
 
-/// Raised when [`ClusterState`] changes its meaning.
+/// The version of snapshots at level 1; it rises with the level.
 pub const VERSION: u16 = 14;
 /// Chunks of entries whose events wait to be written down: at a start many are applied at once. The oldest go first.
 const EVENTS: usize = 64;
@@ -37,16 +41,63 @@ pub fn is_readable(data: &[u8]) -> bool {
     decode(data).is_ok()
 }
 
-fn encode(state: &ClusterState) -> Result<Vec<u8>, CodecError> {
-    packed::pack(&(VERSION, state), MAX_SNAPSHOT_BYTES)
+/// A snapshot's bytes, at the state's own level.
+pub fn encode(state: &ClusterState) -> Result<Vec<u8>, CodecError> {
+    packed::pack_at(&(state.level.format(VERSION), state), state.level, MAX_SNAPSHOT_BYTES)
 }
 
-fn decode(data: &[u8]) -> io::Result<ClusterState> {
+/// The state in a snapshot of any supported level.
+pub fn decode(data: &[u8]) -> io::Result<ClusterState> {
     let (version, state): (u16, ClusterState) = packed::unpack(data, MAX_SNAPSHOT_BYTES).map_err(io::Error::other)?;
-    if version != VERSION {
-        return Err(io::Error::other(format!("the snapshot has version {version}, this lvs-agent reads {VERSION}")));
+    let level = packed::level_of(data);
+    if version != level.format(VERSION) || state.level != level {
+        return Err(io::Error::other(format!("the snapshot has version {version}, which does not fit level {level}")));
     }
     Ok(state)
+}
+
+/// The state, with the entry and the membership that it belongs to.
+#[derive(Debug, Default)]
+pub struct AppliedState {
+    pub(in crate::raft) meta: SnapshotMeta,
+    /// The state.
+    pub state: Arc<ClusterState>,
+}
+
+impl AppliedState {
+    /// The index of the last applied entry.
+    pub fn index(&self) -> u64 {
+        self.meta.last_log_id.map_or(0, |id| id.index)
+    }
+
+    /// The bytes of a snapshot.
+    ///
+    /// # Errors
+    /// It is too long.
+    pub fn encode(&self) -> Result<Vec<u8>, CodecError> {
+        encode(&self.state)
+    }
+
+    /// A hash of the state. Builds agree on it, since they encode the state alike at its level.
+    pub fn hash(&self) -> Option<u64> {
+        let mut hasher = io::BufWriter::new(Hasher(Context::new(&SHA256)));
+        codec::write_at(&*self.state, self.state.level, &mut hasher).ok()?;
+        let digest = hasher.into_inner().ok()?.0.finish();
+        digest.as_ref().first_chunk().map(|bytes| u64::from_be_bytes(*bytes))
+    }
+}
+
+struct Hasher(Context);
+
+impl io::Write for Hasher {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.update(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// The state and its snapshots.
@@ -56,6 +107,7 @@ pub struct StateMachine {
     state: Arc<ClusterState>,
     first: watch::Sender<Arc<ClusterState>>,
     publish: watch::Sender<Published>,
+    whole: watch::Sender<Arc<AppliedState>>,
     events: broadcast::Sender<Arc<Vec<Event>>>,
     snapshots: Snapshots,
 }
@@ -86,14 +138,23 @@ impl StateMachine {
         let (events, _) = broadcast::channel(EVENTS);
         let snapshots = Snapshots { log, newest: Arc::new(Mutex::new(stored)) };
         let membership = StoredMembership::default();
-        let first = watch::Sender::default();
-        (Self { applied: None, membership, state: Arc::default(), first, publish, events, snapshots }, published)
+        let (first, whole) = Default::default();
+        (Self { applied: None, membership, state: Arc::default(), first, publish, whole, events, snapshots }, published)
     }
 
     /// The state, for the one task that is to run first when it has changed. Tasks run in the order in which they were woken, and one watch wakes all who wait for it in
     /// any order.
     pub fn first_state(&self) -> watch::Receiver<Arc<ClusterState>> {
         self.first.subscribe()
+    }
+
+    /// The state with its place in the log.
+    pub fn whole_state(&self) -> watch::Receiver<Arc<AppliedState>> {
+        self.whole.subscribe()
+    }
+
+    fn meta(&self) -> SnapshotMeta {
+        SnapshotMeta { last_log_id: self.applied, last_membership: self.membership.clone() }
     }
 
     /// What entries change from now on. Whoever does not keep up misses the oldest.
@@ -136,6 +197,7 @@ impl StateMachine {
         let applied = self.applied.as_ref().map_or(0, |id| id.index);
         let voters = self.membership.membership().voter_ids().map(NodeId).collect();
         self.publish.send_replace(Published { state: self.state.clone(), applied, voters });
+        self.whole.send_replace(Arc::new(AppliedState { meta: self.meta(), state: self.state.clone() }));
     }
 }
 
@@ -173,8 +235,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn get_snapshot_builder(&mut self) -> StateSnapshotBuilder {
-        let meta = SnapshotMeta { last_log_id: self.applied, last_membership: self.membership.clone() };
-        StateSnapshotBuilder { meta, state: self.state.clone(), snapshots: self.snapshots.clone() }
+        StateSnapshotBuilder { meta: self.meta(), state: self.state.clone(), snapshots: self.snapshots.clone() }
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, data: Vec<u8>) -> Result<(), io::Error> {

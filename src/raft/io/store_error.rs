@@ -34,7 +34,7 @@ pub enum StoreError {
         expected: String,
     },
     /// Written by a version that this one does not know.
-    #[error("the Raft log {} has format {found}, this version of lvs-agent reads {known}: install the version that wrote it", path.display())]
+    #[error("the Raft log {} has format {found}, this version of lvs-agent reads up to {known}: install the version that wrote it", path.display())]
     Format {
         /// The file.
         path: PathBuf,

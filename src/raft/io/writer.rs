@@ -4,9 +4,11 @@ use super::{
     disk::{Disk, DiskChange},
     store_error::StoreError,
 };
+use crate::model::Level;
 use crate::raft::{
     effective_membership::StoredMemberships,
     membership_observer::MembershipObserver,
+    slow_disk::SlowDisk,
     types::{LogId, StoredMembership, TypeConfig, Vote, lease_membership},
 };
 use openraft::storage::IOFlushed;
@@ -26,6 +28,11 @@ const BATCH_BYTES: usize = 8 << 20;
 /// The committed index is written with the next entry, or after this time. A restart acts on a state that is at most so old.
 const COMMITTED_DELAY: Duration = Duration::from_millis(100);
 
+/// A slow disk is measured again after this time without a vote, and a reserved vote is released.
+const RECHECK: Duration = Duration::from_secs(10);
+/// Larger commits say nothing about the disk's latency.
+const MEASURED_BYTES: usize = 256 << 10;
+
 /// Tells the caller that its command is durable, or why not.
 pub type DurabilitySender = oneshot::Sender<Result<(), Arc<StoreError>>>;
 
@@ -42,6 +49,8 @@ pub enum LogCommand {
     },
     /// Remember a vote.
     Vote(Vote, DurabilitySender),
+    /// Raise the stamp.
+    Level(Level),
     /// Store the committed index soon.
     Committed(Option<LogId>),
     /// Remove entries from this index on.
@@ -69,6 +78,7 @@ impl LogCommand {
             LogCommand::Append { sealed, .. } => sealed.iter().map(|(_, record)| record.len()).sum(),
             LogCommand::Snapshot { sealed, .. } => sealed.len(),
             LogCommand::Vote(..)
+            | LogCommand::Level(_)
             | LogCommand::Committed(_)
             | LogCommand::TruncateFrom(..)
             | LogCommand::Purge(..)
@@ -81,7 +91,7 @@ impl LogCommand {
         match self {
             LogCommand::Append { memberships, .. } => !memberships.is_empty(),
             LogCommand::TruncateFrom(..) | LogCommand::Snapshot { .. } | LogCommand::Close(_) => true,
-            LogCommand::Vote(..) | LogCommand::Committed(_) | LogCommand::Purge(..) => false,
+            LogCommand::Vote(..) | LogCommand::Level(_) | LogCommand::Committed(_) | LogCommand::Purge(..) => false,
         }
     }
 }
@@ -123,6 +133,12 @@ pub struct LogWriter {
     pub committed: Option<LogId>,
     /// When that is to be on disk, where it is not.
     pub committed_due: Option<Instant>,
+    /// The disk's recent speed.
+    pub slow_disk: SlowDisk,
+    /// See [`SlowDisk::latency`].
+    pub slow_commits: watch::Sender<Option<Duration>>,
+    /// See [`SlowDisk::needs_recheck`].
+    pub recheck_due: Option<Instant>,
 }
 
 impl LogWriter {
@@ -146,8 +162,9 @@ impl LogWriter {
             return;
         }
         while let Some(batch) = self.next_batch().await {
+            let is_small = batch.iter().map(LogCommand::bytes).sum::<usize>() <= MEASURED_BYTES;
             let (changes, replies, close) = self.prepare(batch);
-            let result = self.store(changes, close.is_some()).await;
+            let result = self.store(changes, close.is_some(), is_small).await;
             replies.into_iter().for_each(|reply| reply.send(&result));
             if let Some(done) = close {
                 // The caller may open the file again as soon as it is answered.
@@ -158,9 +175,9 @@ impl LogWriter {
         }
     }
 
-    /// The queued commands; empty when only the committed index is due; `None` when all senders are gone.
+    /// The queued commands; empty when only the committed index or a recheck is due; `None` when all senders are gone.
     async fn next_batch(&mut self) -> Option<Vec<LogCommand>> {
-        let first = match self.committed_due {
+        let first = match self.committed_due.into_iter().chain(self.recheck_due).min() {
             None => self.commands.recv().await?,
             Some(due) => match timeout_at(due, self.commands.recv()).await {
                 Ok(first) => first?,
@@ -191,13 +208,15 @@ impl LogWriter {
                     replies.push(WriteReply::Flushed(done));
                 }
                 LogCommand::Vote(vote, done) => {
-                    changes.push(DiskChange::Vote(vote));
+                    changes.extend(self.slow_disk.vote_to_store(vote).map(DiskChange::Vote));
+                    self.recheck_due = self.slow_disk.needs_recheck().then(|| Instant::now() + RECHECK);
                     replies.push(WriteReply::Stored(done));
                 }
                 LogCommand::Committed(id) => {
                     self.committed = id;
                     self.committed_due.get_or_insert_with(|| Instant::now() + COMMITTED_DELAY);
                 }
+                LogCommand::Level(level) => changes.push(DiskChange::Level(level)),
                 LogCommand::Close(done) => close = Some(done),
                 LogCommand::TruncateFrom(first, done) => {
                     self.memberships.truncate_from(first);
@@ -224,13 +243,17 @@ impl LogWriter {
 
     /// The guard is told first, then the disk is written: the guard knows every membership that is reported as stored (docs/lease.md, "Known before
     /// stored").
-    async fn store(&mut self, mut changes: Vec<DiskChange>, closing: bool) -> Result<(), Arc<StoreError>> {
+    async fn store(&mut self, mut changes: Vec<DiskChange>, closing: bool, measure: bool) -> Result<(), Arc<StoreError>> {
         if self.failure.borrow().is_some() {
-            self.committed_due = None;
+            (self.committed_due, self.recheck_due) = (None, None);
             return Err(Arc::new(StoreError::Stopped { path: self.path.clone() }));
         }
+        let rechecks = self.recheck_due.take_if(|due| closing || Instant::now() >= *due).is_some();
+        if rechecks {
+            changes.extend(self.slow_disk.release().map(DiskChange::Vote));
+        }
         let is_due = self.committed_due.is_some_and(|due| closing || !changes.is_empty() || Instant::now() >= due);
-        if is_due {
+        if is_due || rechecks {
             self.committed_due = None;
             changes.push(DiskChange::Committed(self.committed));
         }
@@ -238,10 +261,23 @@ impl LogWriter {
             return Ok(());
         }
         let result = match self.tell().await {
-            Ok(()) => self.disk.write(&changes),
+            Ok(()) => self.write(&changes, measure),
             Err(error) => Err(error),
         };
         result.map_err(|error| self.fail(error))
+    }
+
+    fn write(&mut self, changes: &[DiskChange], measure: bool) -> Result<(), StoreError> {
+        let begun = Instant::now();
+        self.disk.write(changes)?;
+        if measure {
+            self.slow_disk.committed(begun.elapsed());
+            self.slow_commits.send_replace(self.slow_disk.latency());
+        }
+        if self.slow_disk.needs_recheck() {
+            self.recheck_due.get_or_insert_with(|| Instant::now() + RECHECK);
+        }
+        Ok(())
     }
 
     fn fail(&self, error: StoreError) -> Arc<StoreError> {

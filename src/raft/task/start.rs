@@ -70,7 +70,7 @@ impl RaftNode {
         let (log, snapshot) = LogStore::open(&data_dir, &stamp, membership_observer).await?;
         let (timing, ttl) = (RaftTiming::of(timing), timing.ttl());
         let (machine, published) = StateMachine::new(log.clone(), snapshot);
-        let (events, first_state) = (machine.events(), machine.first_state());
+        let (events, first_state, applied) = (machine.events(), machine.first_state(), machine.whole_state());
         let directory = Directory::new(&cluster_id, published.clone(), &bootstrap_peers);
         let peers = Peers::of_member(me, directory.clone(), credentials);
         let recipients = Recipients::default();
@@ -101,6 +101,9 @@ impl RaftNode {
                 events: Mutex::new(Some(events)),
                 state,
                 first_state,
+                applied,
+                conflict: Default::default(),
+                acknowledged: Default::default(),
                 view,
                 liveness,
                 fault,

@@ -1,7 +1,7 @@
 //! Explains why a node votes or does not, for `status`. Pure.
 
 use super::{
-    next_change::{DEAD_AFTER, MembershipInput, precedence, record, wanted_move},
+    next_change::{DEAD_AFTER, MembershipInput, precedence, record, wanted_move, wanted_voters},
     selection::{Move, Precedence, most_voters},
 };
 use crate::model::{NodeId, NodeName, NodeRecord, Role};
@@ -104,7 +104,10 @@ fn enough_others(input: &MembershipInput, voters: &BTreeSet<NodeId>, node: &Node
         5 => "five others do".to_owned(),
         more => format!("{more} others do"),
     };
-    let full = voters.len() >= most_voters(input.nodes.len());
+    let full = voters.len() >= wanted_voters(input);
+    if full && wanted_voters(input) < most_voters(input.nodes.len()) {
+        return format!("{others}, and with more the majority would depend on real servers");
+    }
     match (full, input.lately_back.contains(&node.name)) {
         (false, true) => format!("{others}, and it is back only lately"),
         (true, _) if voters.len() + 1 == input.nodes.len() => format!("{others}, and one more would survive no more failures"),

@@ -8,4 +8,4 @@ mod selection;
 
 pub use liveness::Liveness;
 pub use next_change::precedence;
-pub use selection::{MAX_VOTERS, Precedence, most_voters};
+pub use selection::{MAX_VOTERS, Precedence, voter_limit};

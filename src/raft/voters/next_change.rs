@@ -1,7 +1,7 @@
 //! The next membership change: up to five voters, an odd number of them, directors first, spread over zones, the living instead of the
 //! dead, one at a time. Pure.
 
-use super::selection::{self, Precedence, VoterCandidate, VoterChange, Zone, best_addition, most_voters};
+use super::selection::{self, Precedence, VoterCandidate, VoterChange, Zone, best_addition, voter_limit};
 use crate::model::{NodeId, NodeName, NodeRecord, Role};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -136,7 +136,7 @@ fn stand_in_for_gone(input: &MembershipInput, voters: &BTreeSet<NodeId>) -> Opti
     // A leader that leaves still counts; of other such nodes this is not known.
     let me = usize::from(record(input, input.me).is_none() && voters.contains(&input.me));
     let able = staying.iter().filter(|voter| voter.able).count() + me;
-    let wanted = staying.len() < most_voters(input.nodes.len());
+    let wanted = staying.len() < wanted_voters(input);
     let reachable = able * 2 > voters.len() && (able + 1) * 2 > voters.len() + 1;
     (wanted && reachable).then(|| best_addition(&staying, &others)).flatten().map(MembershipChange::Promote)
 }
@@ -177,6 +177,11 @@ pub fn precedence(record: &NodeRecord) -> Precedence {
     } else {
         Precedence::Witness
     }
+}
+
+/// How many of these members should vote.
+pub(super) fn wanted_voters(input: &MembershipInput) -> usize {
+    voter_limit(input.nodes.len(), input.nodes.values().filter(|node| precedence(node) > Precedence::RealServer).count())
 }
 
 fn change_of_learners(input: &MembershipInput, voters: &BTreeSet<NodeId>) -> Option<MembershipChange> {

@@ -52,6 +52,8 @@ pub struct VoterCandidate<'a> {
 /// The quality of a set of voters. Greater is better; earlier fields count first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Worth {
+    /// How many real servers a majority needs beside the directors and witnesses; see [`Policy`].
+    servers_needed: Reverse<usize>,
     /// A majority is left whichever zone fails.
     survives_a_zone: bool,
     /// How many of those that are present may fail.
@@ -73,6 +75,34 @@ pub struct Move {
     pub out: Vec<NodeId>,
     /// In the order in which they come.
     pub into: Vec<NodeId>,
+    /// A swap takes the vote away first, since the larger set in between would need a real server.
+    pub removes_first: bool,
+}
+
+/// What the members' roles demand of the voters.
+///
+/// From two directors or witnesses up, these must be a majority by themselves, so that an autoscaler
+/// can end any number of real servers. That limits the number of voters: three beside two of them.
+#[derive(Clone, Copy, Debug)]
+struct Policy {
+    /// The most voters.
+    most: usize,
+    /// Directors and witnesses are to be a majority. While one of them is dead that promises nothing,
+    /// and the set that survives the most failures is better.
+    spares_servers: bool,
+}
+
+impl Policy {
+    fn of(voters: &[&VoterCandidate<'_>], others: &[&VoterCandidate<'_>]) -> Self {
+        let core: Vec<_> = voters.iter().chain(others).filter(|node| node.precedence > Precedence::RealServer).collect();
+        let spares_servers = core.len() >= 2 && core.iter().all(|node| node.present);
+        Self { most: voter_limit(voters.len() + others.len(), core.len()), spares_servers }
+    }
+
+    fn servers_needed(self, voters: &[&VoterCandidate<'_>]) -> usize {
+        let core = voters.iter().filter(|voter| voter.precedence > Precedence::RealServer).count();
+        if self.spares_servers { (voters.len() / 2 + 1).saturating_sub(core) } else { 0 }
+    }
 }
 
 impl Move {
@@ -80,7 +110,7 @@ impl Move {
     pub fn first(&self, voters: usize) -> Option<VoterChange> {
         let add = self.into.first().map(|id| VoterChange::Add(*id));
         let remove = self.out.first().map(|id| VoterChange::Remove(*id));
-        if voters < MAX_VOTERS { add.or(remove) } else { remove.or(add) }
+        if voters < MAX_VOTERS && !self.removes_first { add.or(remove) } else { remove.or(add) }
     }
 }
 
@@ -99,6 +129,11 @@ pub fn most_voters(members: usize) -> usize {
     if most.is_multiple_of(2) { most.saturating_sub(1) } else { most }
 }
 
+/// The number of voters among so many members, of which `core` are directors or witnesses.
+pub fn voter_limit(members: usize, core: usize) -> usize {
+    if core >= 2 { most_voters(members).min(2 * core - 1) } else { most_voters(members) }
+}
+
 /// Whether a majority of these can be counted upon now.
 pub fn decides(voters: &[&VoterCandidate<'_>]) -> bool {
     voters.iter().filter(|voter| voter.able).count() * 2 > voters.len()
@@ -111,14 +146,17 @@ pub fn next_move(voters: &[&VoterCandidate<'_>], others: &[&VoterCandidate<'_>],
     if !decides(voters) {
         return None;
     }
-    let most = most_voters(voters.len() + others.len());
-    let least = most.min(3);
+    let policy = Policy::of(voters, others);
+    let least = policy.most.min(3);
     let candidates = representatives(others);
     let moves = if voters.len() % 2 == 1 {
-        let moves = odd_moves(voters, &candidates, least, most);
-        moves.into_iter().filter(|plan| plan.set.worth > Worth::of(voters) && is_due(plan, voters, least, calm)).collect()
+        let moves = odd_moves(voters, &candidates, least, policy);
+        let now = Worth::of(voters, policy);
+        // Until the voters can do without real servers, one scale-in could cost the quorum for good.
+        let is_urgent = |plan: &PlannedMove<'_, '_>| plan.set.worth.servers_needed > now.servers_needed;
+        moves.into_iter().filter(|plan| is_urgent(plan) || (plan.set.worth > now && is_due(plan, voters, least, calm))).collect()
     } else {
-        even_moves(voters, &candidates, least, most)
+        even_moves(voters, &candidates, least, policy)
     };
     let reachable = moves.into_iter().filter(|plan| plan.is_reachable(voters));
     reachable.max_by_key(|plan| (plan.set.clone(), plan.manner())).map(|plan| plan.to_move())
@@ -126,8 +164,8 @@ pub fn next_move(voters: &[&VoterCandidate<'_>], others: &[&VoterCandidate<'_>],
 
 /// The best of `others` to add when voters that left cannot be taken away yet.
 pub fn best_addition(voters: &[&VoterCandidate<'_>], others: &[&VoterCandidate<'_>]) -> Option<NodeId> {
-    let candidates = representatives(others);
-    let plans = candidates.iter().map(|new| PlannedMove::new(voters, &[], &[new]));
+    let (candidates, policy) = (representatives(others), Policy::of(voters, others));
+    let plans = candidates.iter().map(|new| PlannedMove::new(voters, &[], &[new], policy));
     plans.max_by_key(|plan| (plan.set.clone(), plan.manner())).map(|plan| plan.into[0].id)
 }
 
@@ -145,7 +183,7 @@ fn is_due(plan: &PlannedMove<'_, '_>, voters: &[&VoterCandidate<'_>], least: usi
 /// is, or where. (The moves that only that decides are not made for such nodes at all, see [`is_due`], so moves still end.)
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Rank {
-    survives: (bool, isize, usize),
+    survives: (Reverse<usize>, bool, isize, usize),
     unsteady: Reverse<usize>,
     worth: Worth,
     spread: Reverse<usize>,
@@ -156,14 +194,22 @@ struct PlannedMove<'p, 'a> {
     out: Vec<&'p VoterCandidate<'a>>,
     into: Vec<&'p VoterCandidate<'a>>,
     set: Rank,
+    removes_first: bool,
 }
 
 impl<'p, 'a> PlannedMove<'p, 'a> {
-    fn new(voters: &[&'p VoterCandidate<'a>], out: &[&'p VoterCandidate<'a>], into: &[&'p VoterCandidate<'a>]) -> Self {
+    fn new(
+        voters: &[&'p VoterCandidate<'a>],
+        out: &[&'p VoterCandidate<'a>],
+        into: &[&'p VoterCandidate<'a>],
+        policy: Policy,
+    ) -> Self {
         let set = changed(voters, out, into);
-        let worth = Worth::of(&set);
+        let worth = Worth::of(&set, policy);
+        let removes_first =
+            policy.servers_needed(&changed(voters, &[], into)) > policy.servers_needed(&changed(voters, out, &[]));
         let set = Rank {
-            survives: (worth.survives_a_zone, worth.spare, worth.size),
+            survives: (worth.servers_needed, worth.survives_a_zone, worth.spare, worth.size),
             unsteady: Reverse(into.iter().filter(|new| !new.steady).count()),
             worth,
             spread: Reverse(zones(&set).map(|count| count * count).sum()),
@@ -172,7 +218,7 @@ impl<'p, 'a> PlannedMove<'p, 'a> {
         let (mut out, mut into) = (out.to_vec(), into.to_vec());
         out.sort_by_key(|voter| (voter.present, voter.able, Reverse(voter.id)));
         into.sort_by_key(|new| (Reverse(new.precedence), new.id));
-        Self { out, into, set }
+        Self { out, into, set, removes_first }
     }
 
     /// Of moves to sets that are equally good: take the vote from silent ones, not from the leader, from the youngest; give it to the eldest.
@@ -206,7 +252,7 @@ impl<'p, 'a> PlannedMove<'p, 'a> {
 
     fn part(&self, out: &[&VoterCandidate<'_>], into: &[&VoterCandidate<'_>]) -> Move {
         let ids = |electors: &[&VoterCandidate<'_>]| electors.iter().map(|elector| elector.id).collect();
-        Move { out: ids(out), into: ids(into) }
+        Move { out: ids(out), into: ids(into), removes_first: self.removes_first }
     }
 
     fn to_move(&self) -> Move {
@@ -219,18 +265,20 @@ fn odd_moves<'p, 'a>(
     voters: &[&'p VoterCandidate<'a>],
     candidates: &[&'p VoterCandidate<'a>],
     least: usize,
-    most: usize,
+    policy: Policy,
 ) -> Vec<PlannedMove<'p, 'a>> {
     let mut plans = Vec::new();
-    if voters.len() + 2 <= most {
-        plans.extend(pairs(candidates).map(|pair| PlannedMove::new(voters, &[], &pair)));
+    if voters.len() + 2 <= policy.most {
+        plans.extend(pairs(candidates).map(|pair| PlannedMove::new(voters, &[], &pair, policy)));
     }
     if voters.len() >= least + 2 {
-        plans.extend(pairs(voters).map(|pair| PlannedMove::new(voters, &pair, &[])));
+        plans.extend(pairs(voters).map(|pair| PlannedMove::new(voters, &pair, &[], policy)));
     }
     // The only voter keeps its vote: a swap would pass through a set in which both must live.
     if voters.len() >= 3 {
-        plans.extend(voters.iter().flat_map(|old| candidates.iter().map(|new| PlannedMove::new(voters, &[*old], &[*new]))));
+        plans.extend(
+            voters.iter().flat_map(|old| candidates.iter().map(|new| PlannedMove::new(voters, &[*old], &[*new], policy))),
+        );
     }
     plans
 }
@@ -240,14 +288,14 @@ fn even_moves<'p, 'a>(
     voters: &[&'p VoterCandidate<'a>],
     candidates: &[&'p VoterCandidate<'a>],
     least: usize,
-    most: usize,
+    policy: Policy,
 ) -> Vec<PlannedMove<'p, 'a>> {
     let mut plans = Vec::new();
-    if voters.len() < most {
-        plans.extend(candidates.iter().map(|new| PlannedMove::new(voters, &[], &[*new])));
+    if voters.len() < policy.most {
+        plans.extend(candidates.iter().map(|new| PlannedMove::new(voters, &[], &[*new], policy)));
     }
     if voters.len() > least {
-        plans.extend(voters.iter().map(|old| PlannedMove::new(voters, &[*old], &[])));
+        plans.extend(voters.iter().map(|old| PlannedMove::new(voters, &[*old], &[], policy)));
     }
     plans
 }
@@ -293,7 +341,7 @@ fn zones(voters: &[&VoterCandidate<'_>]) -> impl Iterator<Item = usize> {
 }
 
 impl Worth {
-    fn of(voters: &[&VoterCandidate<'_>]) -> Self {
+    fn of(voters: &[&VoterCandidate<'_>], policy: Policy) -> Self {
         let quorum = voters.len() / 2 + 1;
         let present: Vec<&VoterCandidate<'_>> = voters.iter().copied().filter(|voter| voter.present).collect();
         let spare = present.len().cast_signed() - quorum.cast_signed();
@@ -301,6 +349,7 @@ impl Worth {
         let largest = zones(voters).max().unwrap_or(0);
         let having = |precedence| present.iter().filter(|voter| voter.precedence == precedence).count();
         Self {
+            servers_needed: Reverse(policy.servers_needed(voters)),
             survives_a_zone: spare >= largest_present.cast_signed(),
             spare,
             size: voters.len(),

@@ -252,6 +252,8 @@ fn observers_that_cannot_run_a_script_are_named_and_whether_others_can() {
             holds: KeyInventory::default(),
             withdrawn: false,
             lacks_scripts: true,
+            build: Default::default(),
+            replica: Default::default(),
         };
         let node = view.nodes.entry(name(node)).or_default();
         (node.live, node.facts) = (true, Some(facts));

@@ -102,19 +102,25 @@ fn unsettled(cluster: &ClusterStatus, status: &Status, others: &[&NodeStatus]) -
 /// # Errors
 /// Why not, and what to do.
 pub(super) fn may_mix(this: &Version, agent: &Version, status: &Status) -> Result<(), String> {
+    let (ours, theirs) = (&this.version, &agent.version);
+    if let Some(level) = agent.level.filter(|level| *level > this.max_level) {
+        return Err(format!(
+            "the cluster is at level {level}, and lvs-agent {ours} (this program) supports levels up to {}: its upgrade was finished, so install {theirs} or later again",
+            this.max_level
+        ));
+    }
     if status.nodes.iter().all(|node| node.name == status.this) {
         return Ok(());
     }
-    let (ours, theirs) = (&this.version, &agent.version);
-    let why = match (&this.formats, &agent.formats) {
-        (Some(this), Some(agent)) => match this.apart(agent) {
+    let why = match &agent.formats {
+        Some(formats) => match formats.unsupported() {
             same if same.is_empty() => return Ok(()),
             apart => format!("they differ in {}", apart.join(", ")),
         },
-        (_, None) | (None, _) => "the agent that runs does not tell which formats it speaks".to_owned(),
+        None => "the agent that runs does not tell which formats it speaks".to_owned(),
     };
     Err(format!(
-        "nodes of lvs-agent {ours} (this program) and {theirs} (the agent that runs here) cannot work together: {why}. Stop the agents of all nodes, install {ours} on all of them, and start them again, or found the cluster anew if they differ in the raft log or snapshots (see docs/operations.md); with --force this node goes on alone"
+        "nodes of lvs-agent {ours} (this program) and {theirs} (the agent that runs here) cannot work together: {why}. Stop the agents of all nodes, install {ours} on all of them, and start them again (see docs/upgrade.md); with --force this node goes on alone"
     ))
 }
 

@@ -138,7 +138,8 @@ fn rules() -> impl Strategy<Value = RuleSet> {
             made.insert(name, service.into());
         }
         let rebalance = Rebalance { after: (made.len() > 3).then(|| Duration::from_secs(300)) };
-        RuleSet { vips, services: made, ipvs, rebalance }
+        let remove_servers_after = (made.len() == 2).then(|| Duration::from_secs(7200));
+        RuleSet { vips, services: made, ipvs, rebalance, remove_servers_after }
     })
 }
 

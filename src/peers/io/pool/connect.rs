@@ -6,17 +6,49 @@ use crate::{
         certificate::{Certificate, Subject},
         frame::{read_frame, write_frame},
     },
-    model::NodeId,
+    model::{Level, NodeId},
     peers::{
-        hello::{Hello, MAX_HELLO_BYTES, PROTOCOL_VERSION, Welcome},
+        hello::{Hello, HelloRefusal, MAX_HELLO_BYTES, PROTOCOL_VERSION, Welcome},
         io::stream::{self, NotConnected, OpenConnection, Stream},
     },
 };
 use std::net::SocketAddr;
 
 impl Peers {
-    /// Makes a connection that is ready for questions.
-    pub(super) async fn connect(&self, (to, addr): PoolKey) -> Result<OpenConnection, CallError> {
+    /// From now on, talks only to nodes that support `level`. Called before anything of that level
+    /// is sent, which may be before this node has applied it.
+    pub fn require_level(&self, level: Level) {
+        let mut required = self.inner.required_level.lock().expect("no holder of this lock panics");
+        if level > *required {
+            *required = level;
+            self.idle().clear();
+        }
+    }
+
+    fn level(&self) -> Level {
+        let required = *self.inner.required_level.lock().expect("no holder of this lock panics");
+        match &self.inner.who {
+            LocalSide::Stranger => required,
+            LocalSide::Member { directory, .. } => required.max(directory.level()),
+        }
+    }
+
+    /// Makes a connection that is ready for questions, at a higher level if the other side needs that.
+    pub(super) async fn connect(&self, place: PoolKey) -> Result<OpenConnection, CallError> {
+        let level = self.level();
+        let mut connected = self.connect_at(place, level).await;
+        if let Err(CallError::Refused { refusal: HelloRefusal::WrongVersion { theirs }, .. }) = connected
+            && let Some(higher) = Level::of_format(theirs, PROTOCOL_VERSION).filter(|theirs| *theirs > level)
+        {
+            connected = self.connect_at(place, higher).await;
+        }
+        connected.map_err(|error| match error {
+            CallError::Refused { addr, refusal } => self.refused(addr, refusal),
+            other => other,
+        })
+    }
+
+    async fn connect_at(&self, (to, addr): PoolKey, level: Level) -> Result<OpenConnection, CallError> {
         let credentials = self.inner.credentials.as_ref().ok_or(CallError::Closed { addr })?;
         let own = match &self.inner.who {
             LocalSide::Stranger => None,
@@ -31,7 +63,7 @@ impl Peers {
             }
         })?;
         self.check_server(to, addr, &connected.certificate)?;
-        self.say_hello(to, addr, &mut connected.stream).await?;
+        self.say_hello((to, addr), level, &mut connected.stream).await?;
         Ok(connected)
     }
 
@@ -57,12 +89,12 @@ impl Peers {
         if is_meant && is_ours { Ok(()) } else { somebody_else(name.to_string()) }
     }
 
-    async fn say_hello(&self, to: Option<NodeId>, addr: SocketAddr, stream: &mut Stream) -> Result<(), CallError> {
+    async fn say_hello(&self, (to, addr): PoolKey, level: Level, stream: &mut Stream) -> Result<(), CallError> {
         let (cluster_id, from) = match &self.inner.who {
             LocalSide::Stranger => (None, None),
             LocalSide::Member { me, directory } => (Some(directory.cluster_id().to_owned()), Some(*me)),
         };
-        let hello = Hello { version: PROTOCOL_VERSION, cluster_id, from, to };
+        let hello = Hello { version: level.format(PROTOCOL_VERSION), cluster_id, from, to };
         write_frame(stream, &hello, MAX_HELLO_BYTES).await.map_err(|error| broken(addr, error))?;
         // With TLS 1.3, only the first read shows whether the other side trusts this node's certificate.
         match read_frame(stream, MAX_HELLO_BYTES).await {
@@ -71,7 +103,7 @@ impl Peers {
                 self.removal_reports().denied_by(addr);
                 Ok(())
             }
-            Ok(Some(Welcome::No(refusal))) => Err(self.refused(addr, refusal)),
+            Ok(Some(Welcome::No(refusal))) => Err(CallError::Refused { addr, refusal }),
             Ok(None) => Err(CallError::Closed { addr }),
             Err(error) => {
                 let error = broken(addr, error);

@@ -58,9 +58,32 @@ impl Peers {
         asked: &Q,
         within: Duration,
     ) -> Result<(Q::Answer, Certificate), CallError> {
+        self.call_at(Some(id), addr, asked, within).await
+    }
+
+    /// The certificate of the node at `addr`, which has proved that it has the key.
+    ///
+    /// # Errors
+    /// As [`Peers::call`].
+    pub async fn certificate_at(&self, addr: SocketAddr, within: Duration) -> Result<Certificate, CallError> {
+        let connected = timeout(within, self.connect((None, addr))).await.unwrap_or(Err(CallError::Late { addr, within }));
+        Ok(connected?.certificate)
+    }
+
+    /// As [`Peers::call_back`]; without `id`, any node of the cluster may answer.
+    ///
+    /// # Errors
+    /// As [`Peers::call`].
+    pub async fn call_at<Q: Ask>(
+        &self,
+        id: Option<NodeId>,
+        addr: SocketAddr,
+        asked: &Q,
+        within: Duration,
+    ) -> Result<(Q::Answer, Certificate), CallError> {
         let question = QuestionFrame::of(asked).map_err(|source| CallError::TooLong { addr, source })?;
         let exchanged = async {
-            let mut connected = self.connect((Some(id), addr)).await?;
+            let mut connected = self.connect((id, addr)).await?;
             let reply = self.check_reply(addr, exchange(&mut connected.stream, addr, &question).await?)?;
             Ok((reply, connected.certificate))
         };

@@ -2,7 +2,11 @@
 
 use super::*;
 use crate::{
-    raft::{io::scratch::Scratch, packed_command::PackedCommand, types::TypeConfig},
+    raft::{
+        io::scratch::Scratch,
+        packed_command::PackedCommand,
+        types::{SnapshotMeta, TypeConfig},
+    },
     rules::Command,
 };
 use openraft::{
@@ -224,7 +228,7 @@ fn a_full_disk_is_named_and_what_was_stored_before_is_there_when_there_is_room_a
     let file = fs::OpenOptions::new().read(true).write(true).open(&path).unwrap();
     let file = FileBackend::new(file).unwrap();
     let database = Database::builder().create_with_backend(FullDisk { file, full: full.clone() }).unwrap();
-    let disk = Disk { database, path: path.clone() };
+    let disk = Disk { database, path: path.clone(), owner: LogOwner::new("c", 1) };
     disk.write(&[append(entry(40))]).unwrap();
     full.store(true, Ordering::Relaxed);
     let error = disk.write(&[append(entry(41))]).unwrap_err();

@@ -111,7 +111,7 @@ fn versions_that_do_not_understand_each_other_are_refused_before_anything_stops(
     let (this, status) = (Version::this(), well());
     assert_eq!(may_mix(&this, &this, &status), Ok(()));
     let formats = Formats::this();
-    let other = |formats| Version { version: "0.0.9".to_owned(), formats, pid: Some(7) };
+    let other = |formats| Version { version: "0.0.9".to_owned(), formats, pid: Some(7), ..Version::this() };
     let apart = other(Some(Formats { peers: formats.peers + 1, ..formats.clone() }));
     let why = may_mix(&this, &apart, &status).unwrap_err();
     for words in [build::version(), "0.0.9", "connections between nodes", "Stop the agents of all nodes", "--force"] {
@@ -121,6 +121,9 @@ fn versions_that_do_not_understand_each_other_are_refused_before_anything_stops(
     let mut alone = well();
     alone.nodes.truncate(1);
     assert_eq!(may_mix(&this, &apart, &alone), Ok(()), "there is nobody to misunderstand");
+    let at = |level| Version::running_at(Some(crate::model::Level(level)));
+    assert_eq!(may_mix(&this, &at(this.max_level.0), &status), Ok(()));
+    assert!(may_mix(&this, &at(this.max_level.0 + 1), &alone).unwrap_err().contains("its upgrade was finished"));
     // The channel between guard and worker is a matter of one node.
     let channel = other(Some(Formats { guard_channel: formats.guard_channel + 1, ..formats }));
     assert_eq!(may_mix(&this, &channel, &status), Ok(()));

@@ -1,0 +1,112 @@
+//! Decides whether this node's replica lags behind the others' or differs from the leader's. Pure.
+
+use crate::{clock::BootInstant, gossip::ReplicaFacts};
+use std::time::Duration;
+
+/// Replication takes milliseconds; a replica that has not got as far as another in this time lags.
+const LAG: Duration = Duration::from_secs(2);
+/// A difference must last this long. The leader's report may be late, and a restored sole voter
+/// needs the time to take this node's state instead.
+const DIFFERS: Duration = Duration::from_secs(4);
+/// After this long the node replaces its replica with the leader's.
+const RESYNC: Duration = Duration::from_secs(8);
+
+/// What is known at one moment.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Comparison {
+    /// The last entry that this node has applied.
+    pub applied: u64,
+    /// The hash of its state there, once that has rested.
+    pub hash: Option<u64>,
+    /// The furthest entry that a reachable director or the leader reports.
+    pub furthest: u64,
+    /// The leader's report, if another node leads.
+    pub leader: Option<ReplicaFacts>,
+    /// A leader's log contradicts what this node has committed.
+    pub conflict: bool,
+}
+
+/// The result of a [`Comparison`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Judgement {
+    /// The replica lags.
+    pub behind: bool,
+    /// It has another history than the leader's.
+    pub differs: bool,
+    /// It is time to fetch the leader's.
+    pub resync: bool,
+}
+
+/// Since when something has been wrong.
+#[derive(Debug, Default)]
+pub struct Standing {
+    /// An index that another node has reported and this one has not reached.
+    awaited: Option<(u64, BootInstant)>,
+    /// The applied index at which a difference was first seen.
+    differing: Option<(u64, BootInstant)>,
+}
+
+impl Standing {
+    /// Takes in one comparison.
+    pub fn step(&mut self, seen: &Comparison, now: BootInstant) -> Judgement {
+        let Comparison { applied, hash, furthest, leader, conflict } = *seen;
+        let awaited = self.awaited.filter(|(index, _)| applied < *index);
+        self.awaited = (applied < furthest).then(|| awaited.unwrap_or((furthest, now)));
+        let disagrees = |leader: ReplicaFacts| match (hash, leader.hash) {
+            (Some(ours), Some(theirs)) => leader.applied < applied || (leader.applied == applied && ours != theirs),
+            (None, _) | (_, None) => false,
+        };
+        let differing = self.differing.filter(|(index, _)| *index == applied);
+        self.differing = (conflict || leader.is_some_and(disagrees)).then(|| differing.unwrap_or((applied, now)));
+        let lasts = |since: Option<(u64, BootInstant)>, time| since.is_some_and(|(_, since)| now.saturating_since(since) >= time);
+        Judgement {
+            behind: lasts(self.awaited, LAG),
+            differs: lasts(self.differing, DIFFERS),
+            resync: lasts(self.differing, RESYNC),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The judgement after one comparison a second.
+    fn after(seconds: u64, seen: impl Fn(u64) -> Comparison) -> Judgement {
+        let mut standing = Standing::default();
+        (0..=seconds).map(|s| standing.step(&seen(s), BootInstant::from_boot(Duration::from_secs(s)))).last().unwrap()
+    }
+
+    fn leader(applied: u64, hash: u64) -> Option<ReplicaFacts> {
+        Some(ReplicaFacts { applied, hash: Some(hash), ..ReplicaFacts::default() })
+    }
+
+    #[test]
+    fn a_stuck_replica_lags_and_a_busy_one_does_not() {
+        let stuck = |_| Comparison { applied: 5, furthest: 9, ..Comparison::default() };
+        assert_eq!((after(1, stuck).behind, after(2, stuck).behind), (false, true));
+        let busy = |s| Comparison { applied: 10 * s, furthest: 10 * s + 3, ..Comparison::default() };
+        assert_eq!(after(60, busy), Judgement::default());
+    }
+
+    #[test]
+    fn another_hash_a_lead_over_the_leader_and_a_conflict_each_cause_a_resync() {
+        let own = Comparison { applied: 9, hash: Some(1), ..Comparison::default() };
+        for seen in [
+            Comparison { leader: leader(9, 2), ..own },
+            Comparison { leader: leader(7, 2), ..own },
+            Comparison { conflict: true, ..own },
+        ] {
+            assert_eq!(after(3, |_| seen), Judgement::default());
+            assert_eq!(after(4, |_| seen), Judgement { differs: true, ..Judgement::default() });
+            assert!(after(8, |_| seen).resync);
+        }
+        assert_eq!(after(60, |_| Comparison { leader: leader(9, 1), ..own }), Judgement::default());
+    }
+
+    #[test]
+    fn a_late_report_of_the_leader_is_no_difference() {
+        let seen = |s| Comparison { applied: 10 + s / 2, hash: Some(s), leader: leader(9 + s / 2, 0), ..Comparison::default() };
+        assert_eq!(after(60, seen), Judgement::default());
+    }
+}

@@ -1,0 +1,35 @@
+//! Upgrade, backup and recovery, for tests: a finished cluster that has its quorum.
+
+use super::Fake;
+use crate::{
+    api::{AdminError, BackupAnswer, FinishAnswer, LifecycleAdmin, RecoverAnswer, UpgradeStatus},
+    members::Backup,
+    model::Level,
+};
+use async_trait::async_trait;
+
+#[async_trait]
+impl LifecycleAdmin for Fake {
+    fn level(&self) -> Option<Level> {
+        None
+    }
+
+    async fn upgrade_status(&self) -> Result<UpgradeStatus, AdminError> {
+        self.inside()?;
+        Ok(UpgradeStatus { level: Level::MAX, max_level: Level::MAX, nodes: Vec::new() })
+    }
+
+    async fn finish_upgrade(&self) -> Result<FinishAnswer, AdminError> {
+        self.inside()?;
+        Ok(FinishAnswer { level: Level::MAX, changed: false })
+    }
+
+    async fn backup(&self) -> Result<BackupAnswer, AdminError> {
+        self.inside()?;
+        Ok(BackupAnswer::new(b"secret", true))
+    }
+
+    async fn recover(&self, _backup: Option<Backup>) -> Result<RecoverAnswer, AdminError> {
+        Err(AdminError::Refused("the cluster has a quorum".to_owned()))
+    }
+}

@@ -1,0 +1,38 @@
+//! The routes of upgrade, backup and recovery.
+
+use super::{Api, JsonBody, aside, look, read};
+use crate::{
+    api::{
+        AdminError, BackupAnswer, CHANGE_DEADLINE, FinishAnswer, RecoverAnswer, RecoverRequest, UpgradeStatus,
+        failure::FailureResponse,
+    },
+    members::Backup,
+};
+use axum::{Json, extract::State};
+
+pub(super) async fn upgrade_status(State(api): State<Api>) -> Result<Json<UpgradeStatus>, FailureResponse> {
+    read(api.admin.upgrade_status()).await.map(Json)
+}
+
+pub(super) async fn finish_upgrade(State(api): State<Api>) -> Result<Json<FinishAnswer>, FailureResponse> {
+    let admin = api.admin.clone();
+    api.change(CHANGE_DEADLINE, async move { admin.finish_upgrade().await }).await.map(Json)
+}
+
+pub(super) async fn backup(State(api): State<Api>) -> Result<Json<BackupAnswer>, FailureResponse> {
+    look(api.admin.backup()).await.map(Json)
+}
+
+pub(super) async fn recover(
+    State(api): State<Api>,
+    body: JsonBody<RecoverRequest>,
+) -> Result<Json<RecoverAnswer>, FailureResponse> {
+    let Json(request) = body?;
+    if !request.confirmed {
+        return Err(AdminError::Unconfirmed("shut the lost voters down for good, then send `confirmed`".to_owned()).into());
+    }
+    let backup = aside(move || request.file().map(|file| Backup::decode(&file)).transpose()).await?;
+    let backup = backup.map_err(|error| AdminError::Invalid(format!("the file {error}")))?;
+    let admin = api.admin.clone();
+    api.change(CHANGE_DEADLINE, async move { admin.recover(backup).await }).await.map(Json)
+}

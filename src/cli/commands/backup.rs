@@ -1,0 +1,57 @@
+//! `lvs-agent backup`
+
+use super::{print_json, upgrade::too_old};
+use crate::{
+    api::Client,
+    base::{errors::with_sources, io::durable},
+    cli::{CommandFailure, Exit, args::BackupArgs, terminal},
+    members::Backup,
+};
+use std::{
+    fs,
+    io::{IsTerminal, Write, stdout},
+    path::Path,
+};
+
+pub(super) async fn run(client: &Client, args: &BackupArgs) -> Result<Exit, CommandFailure> {
+    let to_stdout = args.file == Path::new("-");
+    if to_stdout && (args.json || stdout().is_terminal()) {
+        let line = "a backup is binary and holds private keys: name a file, or redirect stdout and leave out --json";
+        return Err(CommandFailure::new(Exit::Invalid, line));
+    }
+    let answer = client.backup().await.map_err(too_old)?;
+    let file = answer.file().unwrap_or_default();
+    let Backup { state, .. } = Backup::decode(&file).map_err(|error| failed(format!("the agent's response {error}")))?;
+    if !answer.quorum {
+        terminal::warn("warning: this director hears no leader with a quorum, so another node may have a newer state\n");
+    }
+    if to_stdout {
+        let written = stdout().write_all(&file).and_then(|()| stdout().flush());
+        return written.map(|()| Exit::Ok).map_err(|error| failed(format!("cannot write the backup to stdout: {error}")));
+    }
+    write(&args.file, &file)?;
+    let (name, cluster_id, revision) = (args.file.display().to_string(), &state.cluster_id, state.revision);
+    if args.json {
+        print_json(&serde_json::json!({ "file": name, "cluster_id": cluster_id, "revision": revision, "bytes": file.len() }))?;
+    } else {
+        terminal::print(&format!(
+            "wrote {name}: cluster {cluster_id} at revision {revision}, {} nodes. Keep it secret: it holds the cluster's keys\n",
+            state.nodes.len()
+        ))?;
+    }
+    Ok(Exit::Ok)
+}
+
+/// Replaces the file atomically, so that a failure leaves the previous backup. A link is followed.
+fn write(path: &Path, content: &[u8]) -> Result<(), CommandFailure> {
+    if fs::metadata(path).is_ok_and(|found| !found.is_file()) {
+        let line = format!("{} is not a regular file: name a file, or `-` for stdout", path.display());
+        return Err(CommandFailure::new(Exit::Invalid, line));
+    }
+    let target = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
+    durable::write(&target, content).map_err(|error| failed(with_sources(&error)))
+}
+
+fn failed(line: String) -> CommandFailure {
+    CommandFailure::new(Exit::Failed, line)
+}

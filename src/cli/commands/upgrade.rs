@@ -1,0 +1,37 @@
+//! `lvs-agent upgrade`
+
+use super::{palette, print_json};
+use crate::{
+    api::{Client, ClientError, FinishAnswer},
+    cli::{CommandFailure, Exit, args::UpgradeCommand, render, terminal},
+};
+
+pub(super) async fn run(client: &Client, command: &UpgradeCommand) -> Result<Exit, CommandFailure> {
+    match command {
+        UpgradeCommand::Status(args) => {
+            let status = client.upgrade_status().await.map_err(too_old)?;
+            if args.json { print_json(&status)? } else { terminal::print(&render::upgrade(&status, palette()))? }
+        }
+        UpgradeCommand::Finish(args) => match client.finish_upgrade().await.map_err(too_old)? {
+            answer if args.json => print_json(&answer)?,
+            FinishAnswer { level, changed: true } => {
+                terminal::print(&format!(
+                    "the upgrade is finished: the cluster is at level {level}, and older versions cannot run in it\n"
+                ))?;
+            }
+            FinishAnswer { level, changed: false } => terminal::print(&format!("the cluster is at level {level} already\n"))?,
+        },
+    }
+    Ok(Exit::Ok)
+}
+
+/// Explains the 404 of an agent that was started before this program was installed.
+pub(super) fn too_old(error: ClientError) -> CommandFailure {
+    match error {
+        ClientError::Refused { code: 404, .. } => CommandFailure::new(
+            Exit::Refused,
+            "the running agent is too old for this command: run `lvs-agent restart` on its node, or use an upgraded node",
+        ),
+        other => other.into(),
+    }
+}

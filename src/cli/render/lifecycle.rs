@@ -1,0 +1,57 @@
+//! The output of `upgrade status` and `recover`.
+
+use super::{
+    grid::{Cell, Grid, Row},
+    text::{Palette, Tone, clean, date},
+};
+use crate::{
+    api::{NodeVersion, RecoverAnswer, UpgradeStatus},
+    members::Backup,
+    model::NodeName,
+};
+
+const WIDTH: usize = 100;
+
+/// The level, a table of the nodes, and the next step.
+pub(in crate::cli) fn upgrade(status: &UpgradeStatus, palette: Palette) -> String {
+    let UpgradeStatus { level, max_level, nodes } = status;
+    let grid = Grid { headers: vec!["NODE", "STATE", "VERSION", "COMMIT", "MAX LEVEL"], rows: nodes.iter().map(row).collect() };
+    let mut lines = vec![format!("cluster level {level}; this node supports up to {max_level}"), String::new()];
+    lines.extend(grid.lines(0, WIDTH, palette));
+    lines.push(String::new());
+    let blockers: Vec<String> = status.blockers().map(|line| format!("  {}", clean(line))).collect();
+    lines.push(match (level < max_level, blockers.is_empty()) {
+        (false, _) => "no upgrade is waiting to be finished".to_owned(),
+        (true, true) => "nothing blocks `lvs-agent upgrade finish`; until then, every node can go back".to_owned(),
+        (true, false) => "`lvs-agent upgrade finish` is blocked:".to_owned(),
+    });
+    lines.into_iter().chain(blockers).map(|line| line + "\n").collect()
+}
+
+fn row(node: &NodeVersion) -> Row {
+    let known = |text: Option<String>| Cell::from(text.map_or("-".to_owned(), |text| clean(&text)));
+    let state = if node.reachable { Cell::new(Tone::Good, "reachable") } else { Cell::new(Tone::Bad, "unreachable") };
+    let (version, commit) = (known(node.version.clone()), known(node.commit.clone()));
+    let level = known(node.max_level.map(|level| level.to_string()));
+    Row { cells: vec![node.name.to_string().into(), state, version, commit, level], notes: Vec::new() }
+}
+
+/// A backup in a few words.
+pub(in crate::cli) fn backup_summary(backup: &Backup) -> String {
+    let Backup { made_by, made_unix_s, state, .. } = backup;
+    let (cluster, made) = (clean(&state.cluster_id), date(*made_unix_s));
+    format!("the backup of cluster {cluster} at revision {}, made on {made_by} at {made}", state.revision)
+}
+
+/// The result of a recovery, with what is left to do.
+pub(in crate::cli) fn recovered(answer: &RecoverAnswer, missing: &[NodeName]) -> String {
+    let RecoverAnswer { cluster_id, node, revision } = answer;
+    let done = format!("cluster {} is recovered on {node}, at revision {revision}\n", clean(cluster_id));
+    if missing.is_empty() {
+        return done;
+    }
+    let names = missing.iter().map(NodeName::as_str).collect::<Vec<_>>().join(" ");
+    format!(
+        "{done}not back yet: {names}\nNodes that are alive rejoin by themselves. Remove the others with `lvs-agent node remove NAME...`\n"
+    )
+}

@@ -1,0 +1,114 @@
+//! What each compatibility level added to the encoded types, and serde adapters that honour it.
+//!
+//! bincode writes fields by position, so an older build cannot skip a field that it does not know.
+//! The adapters look each field and variant up in [`ADDITIONS`]:
+//!
+//! | | below its level | from its level on |
+//! |---|---|---|
+//! | field with its default | no bytes | `false` |
+//! | field with another value | refused | `true`, then the value |
+//! | variant | refused | as any other |
+//!
+//! A value encoded at some level therefore has exactly the bytes that the release of that level
+//! writes. CONTRIBUTING.md describes how to add a key.
+
+mod read;
+mod write;
+
+use crate::model::Level;
+use std::cell::Cell;
+
+pub(super) use read::Reader;
+pub(super) use write::Writer;
+
+/// Every field and variant that level 1 lacks. Released lines never change.
+///
+/// A field needs `#[serde(default, skip_serializing_if = "is_default")]`; a variant goes at the end
+/// of its enum. A field of a struct variant belongs to the type `"Enum::Variant"`. The inside of a
+/// new type needs no lines.
+const ADDITIONS: &[Addition] = &[
+    added(2, &["ClusterState"], "level", "a level above 1"),
+    added(2, &["Command"], "RaiseLevel", "a level above 1"),
+    added(2, &["Command"], "ServerExpired", "[nodes] remove_servers_after"),
+    added(2, &["RuleSet", "RulesEdit"], "remove_servers_after", "[nodes] remove_servers_after"),
+];
+
+/// A field or variant that older builds do not know.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Addition {
+    /// The first level that has it.
+    pub level: Level,
+    /// The types that have it, by their serde names.
+    types: &'static [&'static str],
+    /// Its serde name.
+    name: &'static str,
+    /// What users call it, mostly a key of the cluster file.
+    pub key: &'static str,
+}
+
+const fn added(level: u16, types: &'static [&'static str], name: &'static str, key: &'static str) -> Addition {
+    Addition { level: Level(level), types, name, key }
+}
+
+/// A struct, an enum, or a struct variant of an enum.
+#[derive(Clone, Copy, Debug)]
+struct Container {
+    name: &'static str,
+    variant: Option<&'static str>,
+}
+
+impl Container {
+    fn of(name: &'static str) -> Self {
+        Self { name, variant: None }
+    }
+
+    fn is(self, text: &str) -> bool {
+        match self.variant {
+            None => text == self.name,
+            Some(variant) => text.split_once("::") == Some((self.name, variant)),
+        }
+    }
+}
+
+/// The state of one encoding or decoding.
+pub(super) struct Schema {
+    level: Level,
+    additions: &'static [Addition],
+    /// Set when a value is refused, since serde's errors carry only text.
+    refused: Cell<Option<Addition>>,
+}
+
+impl Schema {
+    pub(super) fn at(level: Level) -> Self {
+        Self { level, additions: ADDITIONS, refused: Cell::new(None) }
+    }
+
+    /// The addition for which a value was refused, if that was the reason.
+    pub(super) fn refused(&self) -> Option<Addition> {
+        self.refused.get()
+    }
+
+    fn find(&self, container: Container, name: &str) -> Option<Addition> {
+        self.additions.iter().find(|added| added.name == name && added.types.iter().any(|text| container.is(text))).copied()
+    }
+
+    /// Checks that a field or variant may be used at this level, and says whether it is an addition.
+    fn allow(&self, container: Container, name: &str) -> Result<bool, String> {
+        match self.find(container, name) {
+            Some(added) if added.level > self.level => {
+                self.refused.set(Some(added));
+                Err(format!("{} needs level {}", added.key, added.level))
+            }
+            added => Ok(added.is_some()),
+        }
+    }
+
+    /// Tells the layout test the fields or variants of a type that is being decoded.
+    fn note(&self, _container: Container, _names: &'static [&'static str]) {
+        #[cfg(test)]
+        tests::note(_container, _names);
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

@@ -1,0 +1,94 @@
+//! Tells a cloned machine from one that has moved, and keeps the clone out of the cluster.
+//!
+//! Both have a member's keys at a new address. But a clone's original still answers at the old one.
+//! A machine that has seen that leaves a marker file, so it stays out while the original reboots.
+
+use super::message::Locate;
+use crate::{
+    base::io::durable::{self, FileFault},
+    config::AgentConfig,
+    link::{certificate::Subject, io::files, tls::Credentials},
+    model::NodeName,
+    peers::Peers,
+    raft::RaftNode,
+};
+use std::{
+    net::SocketAddr,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+/// How long the original has to answer.
+const PROBE_DEADLINE: Duration = Duration::from_secs(1);
+const MAX_FILE_BYTES: u64 = 128;
+
+/// Why this machine must not run as the member whose data it has.
+#[derive(Debug, thiserror::Error)]
+pub enum CloneError {
+    /// It is a clone.
+    #[error(
+        "this machine is a clone of {name}, which was found running at {original}. To make it a node of its own: stop the agent, empty {}, set another `node` in agent.toml, start the agent and run `lvs-agent join`. If it shall replace the original: shut that down, then delete {}",
+        data_dir.display(),
+        data_dir.join(files::CLONE_MARKER).display()
+    )]
+    Cloned {
+        /// The member.
+        name: NodeName,
+        /// Where the original was found.
+        original: SocketAddr,
+        /// This machine's data directory.
+        data_dir: PathBuf,
+    },
+    /// A file of the data directory.
+    #[error(transparent)]
+    File(#[from] FileFault),
+}
+
+/// Runs before Raft starts: the clone of a sole voter would elect itself.
+///
+/// # Errors
+/// This machine is a clone.
+pub async fn refuse_clone(config: &AgentConfig, credentials: &Credentials) -> Result<(), CloneError> {
+    if let Some(original) = read_address(&config.data_dir.join(files::CLONE_MARKER))? {
+        return Err(cloned(config, original));
+    }
+    let last = read_address(&config.data_dir.join(files::ADDRESS))?;
+    let Some(former) = last.filter(|former| *former != config.address) else { return Ok(()) };
+    match Peers::of_stranger(credentials.clone()).certificate_at(former, PROBE_DEADLINE).await {
+        Ok(found) if matches!(&found.subject, Subject::Node { name, .. } if *name == config.node) => Err(mark(config, former)),
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
+/// The same check for a running member, which may reach itself through its former address.
+///
+/// # Errors
+/// This machine is a clone.
+pub(super) async fn refuse_running_clone(config: &AgentConfig, raft: &RaftNode, former: SocketAddr) -> Result<(), CloneError> {
+    match raft.peers().call_at(Some(raft.id()), former, &Locate { addr: config.address }, PROBE_DEADLINE).await {
+        Ok((answer, _)) if answer.addr != config.address => Err(mark(config, former)),
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
+/// Notes that the cluster knows this node at its configured address.
+pub(super) fn remember_address(config: &AgentConfig) -> Result<(), FileFault> {
+    let path = config.data_dir.join(files::ADDRESS);
+    if read_address(&path)? == Some(config.address) { Ok(()) } else { write_address(&path, config.address) }
+}
+
+fn mark(config: &AgentConfig, original: SocketAddr) -> CloneError {
+    write_address(&config.data_dir.join(files::CLONE_MARKER), original).map_or_else(Into::into, |()| cloned(config, original))
+}
+
+fn cloned(config: &AgentConfig, original: SocketAddr) -> CloneError {
+    CloneError::Cloned { name: config.node.clone(), original, data_dir: config.data_dir.clone() }
+}
+
+fn read_address(path: &Path) -> Result<Option<SocketAddr>, FileFault> {
+    Ok(durable::read(path, MAX_FILE_BYTES)?.and_then(|bytes| String::from_utf8(bytes).ok()?.trim().parse().ok()))
+}
+
+fn write_address(path: &Path, addr: SocketAddr) -> Result<(), FileFault> {
+    durable::write(path, format!("{addr}\n").as_bytes())
+}

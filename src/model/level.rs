@@ -1,0 +1,50 @@
+//! The compatibility level of a cluster.
+
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+/// Selects the formats and features that a cluster uses.
+///
+/// A build supports every level up to [`Level::MAX`] and writes only what the cluster's level
+/// allows, so builds can be mixed. `lvs-agent upgrade finish` raises the level; nothing lowers it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+pub struct Level(pub u16);
+
+impl Level {
+    /// The formats of version 0.1.0 (commit 0badd444), byte for byte.
+    pub const FIRST: Level = Level(1);
+    /// The highest level that this build supports.
+    pub const MAX: Level = Level(2);
+
+    /// Whether this build supports it.
+    pub fn is_supported(self) -> bool {
+        (Self::FIRST..=Self::MAX).contains(&self)
+    }
+
+    /// The version number at this level of a format that has the number `first` at level 1.
+    pub const fn format(self, first: u16) -> u16 {
+        first.saturating_add(self.0).saturating_sub(1)
+    }
+
+    /// The inverse of [`Level::format`]; `None` if this build does not support that version.
+    pub fn of_format(version: u16, first: u16) -> Option<Self> {
+        Some(Self(version.checked_sub(first)?.checked_add(1)?)).filter(|level| level.is_supported())
+    }
+}
+
+impl Default for Level {
+    fn default() -> Self {
+        Self::FIRST
+    }
+}
+
+impl fmt::Display for Level {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// For `#[serde(default, skip_serializing_if = "is_default")]` on a field that a level added.
+pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}

@@ -1,0 +1,65 @@
+//! Addresses that this node has learned outside the replicated state. Pure.
+
+use crate::{clock::BootInstant, model::NodeId};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
+
+/// A sighting counts this long. A moved member repeats it until the state has its address.
+const VALID: Duration = Duration::from_secs(30);
+/// Unknown callers that are remembered.
+const CALLERS: usize = 8;
+
+/// Members that have moved, and unknown addresses that have connected to this node.
+#[derive(Debug, Default)]
+pub struct Sightings {
+    moved: BTreeMap<NodeId, (SocketAddr, BootInstant)>,
+    callers: VecDeque<(IpAddr, BootInstant)>,
+}
+
+impl Sightings {
+    /// A member has said, over an authenticated connection, that it listens at `addr`.
+    pub fn note_move(&mut self, id: NodeId, addr: SocketAddr, now: BootInstant) {
+        self.moved.retain(|_, (_, at)| is_valid(*at, now));
+        self.moved.insert(id, (addr, now));
+    }
+
+    /// The members that have moved, with their new addresses.
+    pub fn moved(&self, now: BootInstant) -> impl Iterator<Item = (NodeId, SocketAddr)> {
+        self.moved.iter().filter(move |(_, (_, at))| is_valid(*at, now)).map(|(id, (addr, _))| (*id, *addr))
+    }
+
+    /// An address that is no member's has connected. That proves nothing: it is only worth a call.
+    pub fn note_caller(&mut self, ip: IpAddr, now: BootInstant) {
+        self.callers.retain(|(known, _)| *known != ip);
+        self.callers.push_front((ip, now));
+        self.callers.truncate(CALLERS);
+    }
+
+    /// The latest first.
+    pub fn callers(&self, now: BootInstant) -> impl Iterator<Item = IpAddr> {
+        self.callers.iter().filter(move |(_, at)| is_valid(*at, now)).map(|(ip, _)| *ip)
+    }
+}
+
+fn is_valid(at: BootInstant, now: BootInstant) -> bool {
+    now.saturating_since(at) < VALID
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sightings_are_bounded_and_expire() {
+        let (start, mut sightings) = (BootInstant::default(), Sightings::default());
+        let addr = SocketAddr::from(([10, 0, 0, 51], 7400));
+        sightings.note_move(NodeId(1), addr, start);
+        (0..100).for_each(|n| sightings.note_caller([10, 0, 1, n].into(), start));
+        assert_eq!(sightings.moved(start).collect::<Vec<_>>(), [(NodeId(1), addr)]);
+        assert_eq!((sightings.callers(start).count(), sightings.callers(start).next()), (CALLERS, Some([10, 0, 1, 99].into())));
+        assert_eq!(sightings.moved(start + VALID).count() + sightings.callers(start + VALID).count(), 0);
+    }
+}

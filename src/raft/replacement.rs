@@ -1,0 +1,106 @@
+//! A state that takes the place of a node's whole log: for recovery, and for a replica that differs.
+
+use super::{
+    io::{
+        disk::{Disk, DiskChange, LogOwner, StoredSnapshot, seal_snapshot},
+        state_machine::{self, AppliedState},
+        store_error::StoreError,
+    },
+    types::{LogId, RaftMember, SnapshotMeta, StoredMembership, Vote},
+};
+use crate::{
+    link::{codec::CodecError, io::files, packed},
+    model::NodeId,
+    rules::ClusterState,
+};
+use openraft::Membership;
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+    time::Duration,
+};
+
+/// A recovery raises term and index by at least this much.
+const RECOVERY_JUMP: u64 = 1_000_000;
+/// It also raises both to this many per second of Unix time. So a second recovery from the same
+/// backup, or from an older one, still ends above the first.
+const PER_SECOND: u64 = 100;
+/// A director whose term is this far ahead has recovered the cluster; elections never get so far.
+pub const RECOVERY_TERMS: u64 = 10 * PER_SECOND;
+
+/// How far a log has come.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
+pub struct LogPosition {
+    /// The term of its last applied entry.
+    pub term: u64,
+    /// That entry's index.
+    pub index: u64,
+}
+
+impl LogPosition {
+    /// The position of an applied state.
+    pub fn of(applied: &AppliedState) -> Self {
+        applied.meta.last_log_id.map_or_else(Self::default, |id| Self { term: id.leader_id.term, index: id.index })
+    }
+
+    /// A counter's value after a recovery: above anything that the former cluster can have reached.
+    pub fn beyond(known: u64, unix_now: Duration) -> u64 {
+        known.saturating_add(RECOVERY_JUMP).max(unix_now.as_secs().saturating_mul(PER_SECOND))
+    }
+}
+
+/// A log that consists of one snapshot.
+#[derive(Debug)]
+pub struct Replacement {
+    pub(super) snapshot: StoredSnapshot,
+    /// The new log's vote is of this term at least.
+    pub(super) term: u64,
+}
+
+impl Replacement {
+    /// A log in which `me` is the only voter, and which is ahead of every other log of the cluster.
+    /// The other members therefore take its snapshot, as any follower does that is far behind.
+    ///
+    /// # Errors
+    /// The state is too large for a snapshot.
+    ///
+    /// # Panics
+    /// `me` is no member of `state`.
+    pub fn recovered(state: &ClusterState, me: NodeId, known: LogPosition, unix_now: Duration) -> Result<Self, CodecError> {
+        let raised = |known| LogPosition::beyond(known, unix_now);
+        let term = raised(known.term);
+        let id = Some(LogId::new(Vote::new(term, me.0).leader_id, raised(known.index)));
+        let members = state.nodes.values().map(|node| (node.id.0, RaftMember { name: node.name.clone(), addr: node.addr }));
+        let membership = Membership::new(vec![BTreeSet::from([me.0])], members.collect::<BTreeMap<_, _>>());
+        let last_membership = StoredMembership::new(id, membership.expect("the recovering node is a member"));
+        let meta = SnapshotMeta { last_log_id: id, last_membership };
+        Ok(Self { snapshot: StoredSnapshot { meta, data: state_machine::encode(state)? }, term: term.saturating_add(1) })
+    }
+
+    /// Replaces the log of a node whose Raft is not running, atomically. The former log stays
+    /// beside it as [`files::REPLACED_RAFT_LOG`].
+    ///
+    /// # Errors
+    /// What the file system says; the former log is then still in place.
+    pub fn install(&self, data_dir: &Path, cluster_id: &str, me: NodeId) -> Result<(), StoreError> {
+        self.install_keeping(None, data_dir, &LogOwner::new(cluster_id, me.0))
+    }
+
+    /// `vote` is the node's last vote, which it must not go back on.
+    pub(super) fn install_keeping(&self, vote: Option<Vote>, data_dir: &Path, owner: &LogOwner) -> Result<(), StoreError> {
+        let path = data_dir.join(files::RAFT_LOG);
+        let sealed = seal_snapshot(&self.snapshot)
+            .map_err(|error| StoreError::TooLong { path: path.clone(), what: format!("a snapshot: {error}") })?;
+        let vote = vote.filter(|vote| vote.leader_id.term >= self.term).unwrap_or_else(|| Vote::new(self.term, 0));
+        let end = self.snapshot.meta.last_log_id;
+        let mut changes = vec![
+            DiskChange::Level(packed::level_of(&self.snapshot.data)),
+            DiskChange::Snapshot(sealed),
+            DiskChange::Vote(vote),
+            DiskChange::Committed(end),
+        ];
+        changes.extend(end.map(DiskChange::Purge));
+        Disk::replace(&path, &data_dir.join(files::REPLACED_RAFT_LOG), owner, &changes)
+    }
+}
