@@ -120,6 +120,16 @@ status_of d1 configure --roles director --node d9
 ended_with "configure with another name" 5
 words "this node is d1 in its cluster"
 
+# A member keeps its name when the host name changes, also where agent.toml sets none.
+as_host() { on r2 unshare --uts sh -c 'printf %s "$1" >/proc/sys/kernel/hostname && shift && exec lvs-agent "$@"' - "$@"; } # NAME ARG…
+stop-agent r2
+on r2 sed -i '/^node = /d' $file
+as_host renamed run >/dev/null 2>&1 &
+is_member() { [ "$(status r2 '[.self, .cluster != null] | join(" ")')" = "r2 true" ]; }
+expect "r2 is a member under another host name" wait_until 20 is_member
+expect "configure under that host name" said as_host renamed configure --roles real-server --force
+expect "it writes the member's name" has_line r2 'node = "r2"'
+
 # Broken by hand: a restart fails at once and says why; configure leaves the file alone unless it is forced.
 setting d1 'colour = 1'
 expect "a restart with a broken file fails" not said inside d1 systemctl restart lvs-agent

@@ -38,7 +38,8 @@ const MAX_USER_BYTES: usize = 255;
 /// What `agent.toml` says, complete and valid.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AgentConfig {
-    /// `node`: this node's name; default: the host name's first label, in lower case.
+    /// `node`: this node's name; default: its name in its cluster, else the host name's first
+    /// label in lower case.
     pub node: NodeName,
     /// `roles`: what this node does. Required.
     pub roles: Roles,
@@ -119,9 +120,15 @@ impl AgentConfig {
     /// # Errors
     /// Everything that is wrong with it.
     pub fn parse(file: &str, text: &str, hostname: &str) -> Result<Self, Problems> {
+        Self::parse_on_node(file, text, hostname, &|_| None)
+    }
+
+    /// Like [`Self::parse`], for a node that may be in a cluster. Where the file sets no `node`,
+    /// the name that `member_name` finds in the data directory takes precedence over `hostname`.
+    pub(super) fn parse_on_node(file: &str, text: &str, hostname: &str, member_name: MemberName<'_>) -> Result<Self, Problems> {
         let mut findings = ProblemCollector::new(file, text);
         let config = document::parse(text, &mut findings)
-            .and_then(|document| read(Table::root(&document, "agent.toml"), hostname, &mut findings));
+            .and_then(|document| read(Table::root(&document, "agent.toml"), hostname, member_name, &mut findings));
         match (findings.into_problems(), config) {
             (Some(problems), _) => Err(problems),
             (None, config) => Ok(config.expect("a field is only missing when a finding says so")),
@@ -129,13 +136,26 @@ impl AgentConfig {
     }
 }
 
-fn read(mut table: Table<'_>, hostname: &str, findings: &mut ProblemCollector<'_>) -> Option<AgentConfig> {
-    let node = node_name(&mut table, hostname, findings);
+/// Looks up the node's name in its cluster, given its data directory.
+type MemberName<'a> = &'a dyn Fn(&Path) -> Option<NodeName>;
+
+fn read(
+    mut table: Table<'_>,
+    hostname: &str,
+    member_name: MemberName<'_>,
+    findings: &mut ProblemCollector<'_>,
+) -> Option<AgentConfig> {
+    let named = table.optional("node", parsed::<NodeName>, findings);
     let roles = roles(&mut table, findings);
     let address = table.required("address", text(value::node_address), findings);
     let interface = table.optional("interface", text(value::interface), findings);
     let seeds = seeds(&mut table, address.as_ref().map(|address| address.value), findings);
-    let data_dir = table.optional("data_dir", text(absolute_path), findings);
+    let data_dir = table.optional("data_dir", text(absolute_path), findings).map_or_else(|| DEFAULT_DATA_DIR.into(), inner);
+    let node = if table.has("node") {
+        named.map(inner)
+    } else {
+        member_name(&data_dir).or_else(|| name_of_host(&table, hostname, findings))
+    };
     let socket = table.optional("socket", text(socket_path), findings);
     let timing = table.optional("timing", parsed::<TimingProfile>, findings);
     let log = table.optional("log", text(log_filter), findings);
@@ -155,7 +175,7 @@ fn read(mut table: Table<'_>, hostname: &str, findings: &mut ProblemCollector<'_
         interface: interface.map(inner),
         interfaces,
         seeds,
-        data_dir: data_dir.map_or_else(|| DEFAULT_DATA_DIR.into(), inner),
+        data_dir,
         socket: socket.map_or_else(|| DEFAULT_SOCKET.into(), inner),
         timing: timing.map_or_else(TimingProfile::default, inner),
         zone: zone.map(inner),
@@ -173,14 +193,7 @@ fn inner<T>(at: At<T>) -> T {
     at.value
 }
 
-fn node_name(table: &mut Table<'_>, hostname: &str, findings: &mut ProblemCollector<'_>) -> Option<NodeName> {
-    let before = findings.count();
-    if let Some(named) = table.optional("node", parsed::<NodeName>, findings) {
-        return Some(named.value);
-    }
-    if findings.count() > before {
-        return None;
-    }
+fn name_of_host(table: &Table<'_>, hostname: &str, findings: &mut ProblemCollector<'_>) -> Option<NodeName> {
     let label = hostname.split('.').next().unwrap_or_default().to_ascii_lowercase();
     match label.parse() {
         Ok(name) => Some(name),

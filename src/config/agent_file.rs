@@ -24,7 +24,7 @@ pub struct AgentFile {
     pub roles: Roles,
     /// `address`.
     pub address: SocketAddr,
-    /// `node`; `None`: the host name.
+    /// `node`; `None`: left to its default.
     pub node: Option<NodeName>,
     /// `seeds`.
     pub seeds: Vec<SocketAddr>,
@@ -68,7 +68,7 @@ impl AgentFile {
                 "address",
                 &quoted(&address),
             ),
-            key_or("Its name, unique in the cluster. Default: the host name up to its first dot.", "node", node, "\"d1\""),
+            key_or("Its name, unique in the cluster. It cannot change while the node is a member.", "node", node, "\"d1\""),
             key_or("Members that `lvs-agent join` asks when none is named.", "seeds", seeds, "[\"10.0.0.11\"]"),
             key_or(
                 "On a director: what the interface of the VIPs is called here, where the cluster file calls it otherwise.",

@@ -40,9 +40,10 @@ pub(super) async fn run(args: &Args, how: &ConfigureArgs) -> Result<Exit, Comman
     let path = args.config_path();
     let chosen = address(how).await?;
     let wanted = wanted(how, &chosen);
-    let text = wanted.text();
     // What is written is what the agent will read.
-    let config = parse_agent(&path, &text)?;
+    let config = parse_agent(&path, &wanted.text())?;
+    // A new file always sets the name, but an existing one is not replaced just for that.
+    let text = AgentFile { node: Some(config.node.clone()), ..wanted.clone() }.text();
     let former = FormerFile::read(&path)?;
     let change = former.change(&path, &wanted, how.force)?;
     let config = if change.is_none() { former.config.clone().unwrap_or(config) } else { config };

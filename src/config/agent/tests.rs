@@ -205,3 +205,10 @@ fn interfaces_are_named_on_both_sides() {
         ]
     );
 }
+
+#[test]
+fn a_member_needs_no_valid_host_name() {
+    let text = "roles = [\"director\"]\naddress = \"10.0.0.1\"\ndata_dir = \"/srv/lvs\"";
+    let member_name = |data_dir: &Path| (data_dir == Path::new("/srv/lvs")).then(|| "d7".parse().unwrap());
+    assert_eq!(AgentConfig::parse_on_node("a", text, "(none)", &member_name).unwrap().node.as_str(), "d7");
+}

@@ -1,10 +1,12 @@
-//! Reads configuration files from disk and asks the kernel for the host name.
+//! Reads configuration files from disk, and finds the node's name where they set none.
 
 use super::{
     agent::{AgentConfig, DEFAULT_FILE},
     agent_file,
     problem::Problems,
 };
+use crate::model::NodeName;
+use serde::Deserialize;
 use std::{
     fs::File,
     io::{self, Read},
@@ -13,6 +15,8 @@ use std::{
 
 /// An `agent.toml` beyond this is none.
 const MAX_AGENT_FILE_BYTES: u64 = 1 << 20;
+/// The file in the data directory that holds a member's identity, including its name.
+const IDENTITY_FILE: &str = "identity.json";
 
 /// Why a file did not become a configuration.
 #[derive(Debug, thiserror::Error)]
@@ -75,7 +79,7 @@ pub fn read_agent(path: &Path) -> Result<String, LoadError> {
 pub fn parse_agent(path: &Path, text: &str) -> Result<AgentConfig, LoadError> {
     let host = rustix::system::uname();
     let hostname = host.nodename().to_string_lossy();
-    AgentConfig::parse(&path.display().to_string(), text, &hostname).map_err(|problems| {
+    AgentConfig::parse_on_node(&path.display().to_string(), text, &hostname, &member_name).map_err(|problems| {
         let sets_neither = agent_file::keys(text).is_some_and(|keys| !keys.contains("roles") && !keys.contains("address"));
         // One problem for each of the two keys; with others the file has to be looked at.
         if sets_neither && problems.list.len() == 2 {
@@ -83,6 +87,19 @@ pub fn parse_agent(path: &Path, text: &str) -> Result<AgentConfig, LoadError> {
         }
         problems.into()
     })
+}
+
+/// The name under which this node joined its cluster, which outlives a change of the host name.
+///
+/// A file that is damaged or unreadable gives `None`: the agent reports that when it loads the
+/// whole identity, and commands must still find the agent's socket.
+fn member_name(data_dir: &Path) -> Option<NodeName> {
+    #[derive(Deserialize)]
+    struct Identity {
+        name: NodeName,
+    }
+    let text = read_text(File::open(data_dir.join(IDENTITY_FILE)).ok()?, MAX_AGENT_FILE_BYTES).ok()?;
+    serde_json::from_str(&text).ok().map(|identity: Identity| identity.name)
 }
 
 /// Reads `from` to its end as UTF-8, at most `max_bytes`.

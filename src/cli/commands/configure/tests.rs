@@ -47,6 +47,16 @@ impl Place {
     }
 }
 
+fn identity(name: &str) -> NodeIdentity {
+    NodeIdentity {
+        cluster_id: "0123456789abcdef".to_owned(),
+        node_id: NodeId(1),
+        name: name.parse().unwrap(),
+        timing: TimingProfile::Lan,
+        bootstrap_peers: Vec::new(),
+    }
+}
+
 #[tokio::test]
 async fn a_file_is_written_once_and_kept_when_it_changes() {
     let place = Place::new("written");
@@ -107,21 +117,14 @@ async fn a_member_keeps_its_name_and_hears_what_a_change_means() {
     let place = Place::new("member");
     let data = place.file().with_file_name("data");
     fs::create_dir(&data).unwrap();
-    let identity = NodeIdentity {
-        cluster_id: "0123456789abcdef".to_owned(),
-        node_id: NodeId(1),
-        name: "d9".parse().unwrap(),
-        timing: TimingProfile::Lan,
-        bootstrap_peers: Vec::new(),
-    };
-    identity.save(&data).unwrap();
+    identity("d9").save(&data).unwrap();
     assert!(data.join(files::IDENTITY).exists());
     place.put(&format!("node = \"d1\"\nroles = [\"director\"]\naddress = \"192.0.2.11\"\ndata_dir = \"{}\"\n", data.display()));
     let refused = place.configure("--roles director --address 192.0.2.11").await.unwrap_err();
     assert_eq!(refused.exit, Exit::Refused);
     assert!(refused.lines[0].contains("say --node d9"), "{refused:?}");
 
-    NodeIdentity { name: "d1".parse().unwrap(), ..identity }.save(&data).unwrap();
+    identity("d1").save(&data).unwrap();
     let former = FormerFile::read(&place.file()).unwrap().config.unwrap();
     let moved = AgentConfig { address: "192.0.2.12:7400".parse().unwrap(), ..former.clone() };
     let line = "lvs-agent configure --roles director";
@@ -137,4 +140,18 @@ async fn a_member_keeps_its_name_and_hears_what_a_change_means() {
     warnings.clear();
     member(how, &other, Some(&former), &mut warnings).unwrap();
     assert!(warnings.len() == 1 && warnings[0].contains("`lvs-agent node rename-roles d1 --roles witness`"), "{warnings:?}");
+}
+
+#[test]
+fn a_member_without_node_key_keeps_the_name_it_joined_with() {
+    let place = Place::new("renamed-host");
+    let data = place.file().with_file_name("data");
+    fs::create_dir(&data).unwrap();
+    let unnamed = format!("roles = [\"director\"]\naddress = \"192.0.2.11\"\ndata_dir = \"{}\"\n", data.display());
+    identity("former-host-name").save(&data).unwrap();
+    place.put(&unnamed);
+    assert_eq!(load_agent(&place.file()).unwrap().node.as_str(), "former-host-name");
+
+    place.put(&format!("node = \"d1\"\n{unnamed}"));
+    assert_eq!(load_agent(&place.file()).unwrap().node.as_str(), "d1", "an explicit name is never overridden");
 }
