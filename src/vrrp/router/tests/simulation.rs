@@ -16,6 +16,12 @@ struct Message {
     event: RouterEvent,
 }
 
+impl Message {
+    fn is_resignation(&self) -> bool {
+        matches!(&self.event, RouterEvent::Heard { advertisement, .. } if advertisement.priority == RESIGNS)
+    }
+}
+
 struct Network {
     routers: Vec<Router>,
     on_their_way: Vec<Message>,
@@ -27,6 +33,8 @@ struct Network {
     master_since: Vec<Option<BootInstant>>,
     /// The longest time for which the same two were Master.
     longest_rivalry: Duration,
+    /// A Backup's last message was a resignation (priority 0) although there was a Master.
+    had_stale_resignation: bool,
 }
 
 impl Network {
@@ -40,6 +48,7 @@ impl Network {
             chance: seed | 1,
             now: at(0),
             longest_rivalry: Duration::ZERO,
+            had_stale_resignation: false,
         }
     }
 
@@ -93,9 +102,10 @@ impl Network {
                     self.tell(at, RouterEvent::Look);
                 }
                 (None, Some(at)) if arrives.is_some() => {
-                    let Message { arrives, to, event } = self.on_their_way.swap_remove(at);
-                    self.now = self.now.max(arrives);
-                    self.tell(to, event);
+                    let message = self.on_their_way.swap_remove(at);
+                    self.now = self.now.max(message.arrives);
+                    self.had_stale_resignation |= self.is_stale_resignation(&message);
+                    self.tell(message.to, message.event);
                 }
                 (None, _) => break,
             }
@@ -103,13 +113,38 @@ impl Network {
         self.now = until;
     }
 
-    /// Starts or ends a router taken by chance, again and again.
-    fn live(&mut self, changes: u64) {
-        for _ in 0..changes {
+    /// Whether `message` tells a Backup that there is no Master while there is one, and no
+    /// advertisement is in flight to correct that.
+    fn is_stale_resignation(&self, message: &Message) -> bool {
+        message.is_resignation()
+            && self.routers[message.to].state() == RouterState::Backup
+            && !self.masters().is_empty()
+            && self.on_their_way.iter().all(|other| other.to != message.to || other.is_resignation())
+    }
+
+    /// The longest time for which VRRP allows two Masters on a network without loss.
+    ///
+    /// That is one delay, except after a stale resignation: the Backup must then take over after
+    /// its skew (RFC 3768 §6.4.2), and a version 2 Master does not answer it (§6.4.3), so both
+    /// stay Master until the next regular advertisement. A version 3 Master answers at once
+    /// (RFC 9568 §6.4.3), which takes a round trip.
+    fn allowed_rivalry(&self) -> Duration {
+        let delay = Duration::from_millis(self.weather.longest_delay_ms);
+        let settings = self.routers[0].settings();
+        match (self.had_stale_resignation, settings.version) {
+            (false, _) => delay,
+            (true, VrrpVersion::V2(_)) => settings.interval,
+            (true, VrrpVersion::V3) => delay * 2,
+        }
+    }
+
+    /// Starts or ends a random router `changes` times, with random pauses below `pause_ms`.
+    fn live(&mut self, changes: u64, pause_ms: impl Fn(u64) -> u64) {
+        for change in 0..changes {
             let to = usize::try_from(self.below(self.routers.len() as u64)).unwrap();
             let event = if self.below(3) == 0 { RouterEvent::Shutdown } else { STARTUP };
             self.tell(to, event);
-            let pause = self.below(6000);
+            let pause = self.below(pause_ms(change));
             self.run(self.now + Duration::from_millis(pause));
         }
     }
@@ -132,7 +167,7 @@ proptest! {
         let best = settings.iter().map(|settings| settings.priority).max();
         let preempts = settings[0].preempts;
         let mut network = Network::new(settings, Weather { loss_percent, longest_delay_ms }, seed);
-        network.live(10);
+        network.live(10, |_| 6000);
         network.weather = Weather { loss_percent: 0, longest_delay_ms: 5 };
         network.on_their_way.clear();
         for to in 0..network.routers.len() {
@@ -144,16 +179,35 @@ proptest! {
         prop_assert!(!preempts || masters.first().copied() == best, "{:?} of {:?}", masters, best);
     }
 
-    // A delay is shorter than the least skew (3.9 ms), as on a LAN. Otherwise the farewell of a Master can arrive after the first
-    // advertisement of the next one, and a third router takes over for a moment.
+    // A delay is shorter than the least skew (3.9 ms), as on a LAN. In a hasty run every second
+    // change follows within a few delays, so that resignations and advertisements cross.
     #[test]
-    fn while_all_messages_arrive_two_are_master_for_no_longer_than_one_delay(
-        (settings, seed) in any_routers(), longest_delay_ms in 0..=3_u64,
+    fn without_loss_two_masters_last_no_longer_than_vrrp_allows(
+        (settings, seed) in any_routers(), longest_delay_ms in 0..=3_u64, is_hasty: bool,
     ) {
         let mut network = Network::new(settings, Weather { loss_percent: 0, longest_delay_ms }, seed);
-        network.live(30);
+        network.live(30, |change| if is_hasty && change % 2 == 0 { 5 } else { 6000 });
         network.run(network.now + Duration::from_secs(10));
         prop_assert!(network.masters().len() <= 1);
-        prop_assert!(network.longest_rivalry <= Duration::from_millis(longest_delay_ms), "{:?}", network.longest_rivalry);
+        prop_assert!(network.longest_rivalry <= network.allowed_rivalry(), "{:?}", network.longest_rivalry);
     }
+}
+
+/// A resignation arrives after the new Master's first advertisement. The router with priority 100
+/// takes over after its skew, and gives up at the Master's next advertisement, 390 ms later.
+#[test]
+fn an_overtaken_resignation_gives_two_masters_until_the_next_advertisement() {
+    let routers = [OWNER, 100, 50].map(|priority| settings(V2).with_preemption(false).with_priority(priority).unwrap());
+    let mut network = Network::new(routers.to_vec(), Weather { loss_percent: 0, longest_delay_ms: 2 }, 6_301_003_887_636_025_230);
+    network.live(30, |_| 6000);
+    network.run(network.now + Duration::from_secs(10));
+    assert!(network.had_stale_resignation);
+    let interval = Duration::from_secs(1);
+    let until_next_advertisement = interval - times::skew(V2, 100, interval);
+    assert!(
+        network.longest_rivalry.abs_diff(until_next_advertisement) <= Duration::from_millis(2),
+        "{:?}",
+        network.longest_rivalry
+    );
+    assert!(network.masters().len() <= 1);
 }
