@@ -106,6 +106,26 @@ build_for() {
   quietly "building lvs-agent and the lab" static_cargo "$profile" build --bins "${args[@]}" || die 98 "the build failed: the compiler's words are above"
 }
 
+# Builds the agent's unit tests as scripts/check does, and prints the path of their binary.
+unit_test_binary() {
+  install_missing jq:jq
+  static_cargo dev test -q --workspace --lib --no-run --message-format=json-render-diagnostics |
+    jq -er 'select(.reason == "compiler-artifact" and .executable != null and .target.name == "lvs_agent") | .executable'
+}
+
+# Copies the package's maintainer scripts, filling in what the program reports about itself.
+write_maintainer_scripts() { # FROM PROGRAM VERSION TO
+  local json formats max_level script
+  json=$("$2" version --json)
+  formats=$(sed -n 's/.*[{,]"formats":{\([^}]*\)}.*/\1/p' <<<"$json" | sed 's/,*"guard_channel":[0-9]*//')
+  [ -n "$formats" ] || die 1 "\`lvs-agent version --json\` does not name its formats"
+  max_level=$(sed -n 's/.*[{,]"max_level":\([0-9]*\).*/\1/p' <<<"$json")
+  for script in preinst postinst prerm postrm; do
+    sed -e "s|@FORMATS@|$formats|" -e "s|@MAX_LEVEL@|${max_level:-1}|" -e "s|@VERSION@|$3|" "$1/$script" >"$4/$script"
+    chmod 755 "$4/$script"
+  done
+}
+
 fast_tests() { static_cargo lab test -q -p cluster-tests; }
 
 # wishes NAME: leaves in WISHES the options which a scenario's "# lab:" line asks for. What stands behind " -- " is words for people.
