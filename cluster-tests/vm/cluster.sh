@@ -131,13 +131,13 @@ if part upgrade && [ -n "$VM_DEB_NEXT" ]; then
     settle
   done
 
-  step "A version that speaks another protocol is refused, before anything stops."
+  step "A version that does not support the cluster's level is refused, before anything stops."
   mkdir "$VM_WORK/other" && dpkg-deb -R "$VM_DEB_NEXT" "$VM_WORK/other"
-  sed -i -e 's/"peers":[0-9]*/"peers":9999/' "$VM_WORK/other/DEBIAN/preinst" && sed -i 's/^Version: .*/&.other/' "$VM_WORK/other/DEBIAN/control"
+  sed -i -e 's/^max_level=.*/max_level=0/' "$VM_WORK/other/DEBIAN/preinst" && sed -i 's/^Version: .*/&.other/' "$VM_WORK/other/DEBIAN/control"
   dpkg-deb --root-owner-group -b "$VM_WORK/other" "$VM_WORK/other.deb" >/dev/null
   copy_to r1 "$VM_WORK/other.deb"
   pid=$(on r1 systemctl show lvs-agent -p MainPID --value)
-  refused "a package of another protocol" "cannot work together" on r1 env DEBIAN_FRONTEND=noninteractive apt-get install -y -q /var/tmp/other.deb
+  refused "a package of a lower level" "cannot work together" on r1 env DEBIAN_FRONTEND=noninteractive apt-get install -y -q /var/tmp/other.deb
   expect_eq "the guard's process" "$(on r1 systemctl show lvs-agent -p MainPID --value)" "$pid"
   expect_eq "the installed version" "$(on r1 dpkg-query -W -f '${Version}' lvs-agent)" "$wanted"
 fi

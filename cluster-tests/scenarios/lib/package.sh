@@ -1,0 +1,45 @@
+# Sourced after lib/systemd.sh by scenarios that install Debian packages with the real dpkg.
+# shellcheck shell=bash
+
+project=$(readlink -f "$(dirname "${BASH_SOURCE[0]}")/../../..")
+
+# build_package NAME TREE PROGRAM: writes $SCRATCH/NAME.deb with the maintainer scripts, conffiles
+# and files of scripts/debian that TREE's Cargo.toml lists. It has no documentation and no Depends.
+build_package() (
+  set -e
+  local tree=$2 root=$SCRATCH/$1.root version from to
+  . "$project/scripts/lib.sh"
+  version=$(ROOT=$tree declared_version)
+  mkdir -p "$root/DEBIAN" "$root/usr/sbin"
+  strip -o "$root/usr/sbin/lvs-agent" "$3"
+  sed -n 's|^ *\["\(scripts/debian/[^"]*\)", "\([^"]*\)".*|\1 \2|p' "$tree/Cargo.toml" | while read -r from to; do
+    install -D -m 644 "$tree/$from" "$root/$to"
+  done
+  sed -n 's/^conf-files = //p' "$tree/Cargo.toml" | jq -r '.[]' >"$root/DEBIAN/conffiles"
+  printf '%s\n' 'Package: lvs-agent' "Version: $version" 'Architecture: all' 'Maintainer: lab <lab@example.org>' 'Description: lab build' >"$root/DEBIAN/control"
+  write_maintainer_scripts "$tree/scripts/debian" "$root/usr/sbin/lvs-agent" "$version" "$root/DEBIAN"
+  dpkg-deb -Znone --build "$root" "$SCRATCH/$1.deb" >/dev/null
+  rm -r "$root"
+)
+
+# boot_debian HOST: a systemd without lvs-agent, with a writable /usr and an empty dpkg database.
+boot_debian() {
+  boot "$1" && inside "$1" sh -e <<'SETUP'
+mkdir /run/usr /run/usr.work
+mount -t overlay usr -o lowerdir=/usr,upperdir=/run/usr,workdir=/run/usr.work /usr
+mkdir -p /var/lib/dpkg && mount -t tmpfs dpkg /var/lib/dpkg
+rm -f /usr/sbin/policy-rc.d /usr/sbin/lvs-agent /etc/lvs-agent/agent.toml /run/lvs/lvs-agent
+cd /run/systemd/system
+rm lvs-agent.service
+sed -i /^ExecStart=/d lvs-agent.service.d/lab.conf
+mkdir lvs-agent-withdraw.service.d
+printf '[Unit]\nDefaultDependencies=no\n' >lvs-agent-withdraw.service.d/lab.conf
+SETUP
+}
+
+# debian HOST CMD…: runs a command with the PATH of a Debian machine, not that of the lab.
+debian() { inside "$1" env PATH=/usr/sbin:/usr/bin:/sbin:/bin "${@:2}"; }
+dpkg_on() { said debian "$1" dpkg --log=/dev/null "${@:2}" </dev/null; }
+
+# install_package HOST NAME: fails at a conffile prompt, because dpkg has no standard input.
+install_package() { inside "$1" sh -c 'cat >/tmp/lvs-agent.deb' <"$SCRATCH/$2.deb" && dpkg_on "$1" --install /tmp/lvs-agent.deb; }

@@ -1,0 +1,105 @@
+#!/bin/bash
+# dpkg upgrades a cluster from the 0.1.0 package and back, with no failed request and no prompt; after the finish it refuses to go back.
+# lab: --cluster none --memory 3072 --rarely --timeout 900 --released 0badd444 --released 2ff94a5 --packages git:git,strip:binutils -- three hosts get four packages each
+. "$(dirname "$0")/lib.sh"
+. "$(dirname "$0")/lib/systemd.sh"
+. "$(dirname "$0")/lib/package.sh"
+
+nodes=(r1 d2 d1) config=/etc/lvs-agent/agent.toml
+mkdir "$SCRATCH/old"
+git -C "$project" archive 0badd444 Cargo.toml scripts/debian | tar -x -C "$SCRATCH/old" || give_up "0badd444 is not in the history"
+build_package old "$SCRATCH/old" "$LVS_LAB_RELEASED_0badd444"
+build_package new "$project" "$agent"
+declare -A VERSION=()
+for name in old new; do VERSION[$name]=$(dpkg-deb --field "$SCRATCH/$name.deb" Version) || give_up "the $name package was not built"; done
+
+told() { expect "dpkg says '$1'" grep -qF -- "$1" "$SCRATCH/said"; }
+installed() { debian "$1" dpkg-query -W -f '${Version}' lvs-agent; }
+running() { debian "$1" lvs-agent status --json | jq -r '"\(.version) \(.guard_version)"'; }
+in_service() { held && both sends_to r1; }
+
+echo "== A cluster is set up with the old package"
+for host in "${nodes[@]}"; do
+  boot_debian "$host" && install_package "$host" old || give_up "the old package is not installed on $host"
+  role=director && [ "$host" != r1 ] || role=real-server
+  said debian "$host" lvs-agent configure --node "$host" --roles $role || give_up "$host is not configured"
+  on "$host" cat $config >"$SCRATCH/$host.toml"
+done
+token=$(debian d1 lvs-agent init --json | jq -r .token.token)
+for host in d2 r1; do said debian $host lvs-agent join 10.0.0.11 --token "$token" || give_up "$host does not join"; done
+sed '/^name = "r2"/,$d' "$LVS_LAB_CLUSTER" | sed '$d' | said debian d1 lvs-agent apply - || give_up "the rules are refused"
+expect "the cluster serves" wait_until 30 in_service
+
+switch_to() { # PACKAGE HOST…
+  local host
+  for host in "${@:2}"; do
+    expect "$host takes the $1 package" install_package "$host" "$1"
+    expect_eq "worker and guard of $host" "$(running "$host")" "${VERSION[$1]} ${VERSION[$1]}"
+    expect "agent.toml of $host is unchanged" on "$host" cmp -s - $config <"$SCRATCH/$host.toml"
+  done
+}
+start probe on c probe http "http://$VIP/" --every 50 --for 900
+echo "== Upgrade, and back"
+switch_to new "${nodes[@]}"
+switch_to old "${nodes[@]}"
+
+echo "== policy-rc.d forbids the restart"
+forbid_all() { inside "$1" sh -c 'printf "#!/bin/sh\nexit 101\n" >/usr/sbin/policy-rc.d && chmod 755 /usr/sbin/policy-rc.d'; }
+forbid_all r1
+expect "r1 takes the new package" install_package r1 new
+told "policy-rc.d forbids restarting"
+expect_eq "worker and guard of r1" "$(running r1)" "${VERSION[old]} ${VERSION[old]}"
+inside r1 rm /usr/sbin/policy-rc.d
+
+echo "== Upgrade and finish"
+switch_to new "${nodes[@]}"
+expect "the upgrade is finished" said debian d1 lvs-agent upgrade finish
+at_level_2() { [ "$(debian "$1" lvs-agent version --json | jq .agent_level)" = 2 ]; }
+expect "d2 is at level 2" wait_until 10 at_level_2 d2
+guard=$(property d2 MainPID)
+refused "the old package" "cannot work together" install_package d2 old
+expect_eq "the package on d2" "$(installed d2)" "${VERSION[new]}"
+expect_eq "the guard of d2" "$(property d2 MainPID)" "$guard"
+dpkg-deb --ctrl-tarfile "$SCRATCH/new.deb" | tar -xO ./preinst | sed "s/^max_level=.*/max_level=1/" >"$SCRATCH/preinst"
+refused "a new package that supports only level 1" "at level 2, and this version supports levels up to 1" debian d2 sh -s upgrade <"$SCRATCH/preinst"
+switch_to new d2
+expect "requests were sent until here" end probe
+join_line probe
+expect_eq "failed requests" "$(value failed "$LINE")" 0
+
+echo "== Removal"
+forbid_all d1
+guard=$(property d1 MainPID)
+expect "the package is removed from d1" dpkg_on d1 --remove lvs-agent
+told "policy-rc.d forbids stopping"
+expect_eq "the guard of d1" "$(property d1 MainPID)" "$guard"
+expect "d1 is still in service" sends_to d1 r1
+expect "the package is purged from r1" dpkg_on r1 --purge lvs-agent
+expect "the agent of r1 is stopped" not active r1
+expect_eq "state left on r1" "$(on r1 ls -A /var/lib/lvs-agent)" ""
+expect "r1 has no VIP" not vip_on_lo r1
+
+echo "== A first installation, over a cluster of 2ff94a5, which had no package"
+for host in r2 r3; do
+  boot_debian $host || give_up "systemd does not run on $host"
+  inside $host sh -c 'cat >/usr/sbin/lvs-agent && chmod 755 /usr/sbin/lvs-agent' <"$LVS_LAB_RELEASED_2ff94a5"
+  setting $host "node = \"$host\"" 'roles = ["director"]' "address = \"$(address $host)\""
+  debian $host lvs-agent run >"$SCRATCH/$host.log" 2>&1 &
+  wait_until 10 debian $host test -S /run/lvs-agent/agent.sock || give_up "2ff94a5 does not run on $host"
+done
+token=$(debian r2 lvs-agent init --json | jq -r .token.token)
+said debian r3 lvs-agent join 10.0.0.22 --token "$token" || give_up "r3 does not join"
+refused "the new package" "Stop all agents first" install_package r2 new
+for host in r2 r3; do inside $host pkill -o -x lvs-agent; done
+stopped() { ! inside "$1" pgrep -x lvs-agent >/dev/null; }
+expect "the agent of r2 stops" wait_until 10 stopped r2
+expect "r2 takes the new package then" install_package r2 new
+expect "r2 keeps its agent.toml" on r2 grep -qx 'node = "r2"' $config
+
+echo "== A first installation on an empty machine"
+boot_debian c && install_package c new || give_up "the new package is not installed on c"
+expect "agent.toml is the template" on c cmp -s - $config <"$project/scripts/debian/agent.toml"
+expect "configure" said debian c lvs-agent configure --node c --roles witness --no-service
+expect_eq "files that dpkg finds modified" "$(debian c dpkg --verify lvs-agent | grep -F agent.toml)" ""
+expect "dpkg does not own agent.toml" not said debian c dpkg-query --search $config
+[ $BROKEN = 0 ] || for host in "${nodes[@]}"; do inside "$host" tail -n 30 /run/lvs/log; done
