@@ -1,9 +1,14 @@
 //! Cargo's build script: names the commit being built, and fixes the seed of the property tests.
 
-use std::{env, path::Path, process::Command};
+use std::{
+    env,
+    io::{self, Write},
+    path::Path,
+    process::Command,
+};
 
 fn main() {
-    println!("cargo::rerun-if-changed=scripts/build.rs");
+    tell_cargo("rerun-if-changed=scripts/build.rs");
     set_default("LVS_AGENT_COMMIT", checked_out_commit);
     // Cargo also sets these variables for the tests that it runs. scripts/properties tries others.
     set_default("PROPTEST_RNG_SEED", || Some("1".to_owned()));
@@ -11,11 +16,11 @@ fn main() {
 
 /// Sets a variable for the crate, unless the caller of cargo has set it.
 fn set_default(name: &str, default: impl FnOnce() -> Option<String>) {
-    println!("cargo::rerun-if-env-changed={name}");
+    tell_cargo(&format!("rerun-if-env-changed={name}"));
     if env::var_os(name).is_none()
         && let Some(value) = default()
     {
-        println!("cargo::rustc-env={name}={value}");
+        tell_cargo(&format!("rustc-env={name}={value}"));
     }
 }
 
@@ -31,7 +36,7 @@ fn checked_out_commit() -> Option<String> {
     let branch = git(&["symbolic-ref", "HEAD"]);
     for name in ["HEAD", "logs/HEAD"].into_iter().chain(branch.as_deref()) {
         if let Some(path) = git(&["rev-parse", "--git-path", name]).filter(|path| Path::new(path).exists()) {
-            println!("cargo::rerun-if-changed={path}");
+            tell_cargo(&format!("rerun-if-changed={path}"));
         }
     }
     Some(commit)
@@ -40,4 +45,8 @@ fn checked_out_commit() -> Option<String> {
 fn git(args: &[&str]) -> Option<String> {
     let output = Command::new("git").args(args).output().ok().filter(|output| output.status.success())?;
     Some(String::from_utf8(output.stdout).ok()?.trim().to_owned())
+}
+
+fn tell_cargo(instruction: &str) {
+    writeln!(io::stdout(), "cargo::{instruction}").expect("cargo reads the script's output");
 }
