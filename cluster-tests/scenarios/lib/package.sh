@@ -22,13 +22,18 @@ build_package() (
   rm -r "$root"
 )
 
-# boot_debian HOST: a systemd without lvs-agent, with a writable /usr and an empty dpkg database.
+# boot_debian HOST: a systemd without lvs-agent, with a writable /usr and a dpkg database of its own.
 boot_debian() {
   boot "$1" && inside "$1" sh -e <<'SETUP'
 mkdir /run/usr /run/usr.work
 mount -t overlay usr -o lowerdir=/usr,upperdir=/run/usr,workdir=/run/usr.work /usr
 mkdir -p /var/lib/dpkg && mount -t tmpfs dpkg /var/lib/dpkg
 rm -f /usr/sbin/policy-rc.d /usr/sbin/lvs-agent /etc/lvs-agent/agent.toml /run/lvs/lvs-agent
+# Another package must own the top directories, or a purge tries to remove them.
+mkdir -p /tmp/base/DEBIAN /tmp/base/etc /tmp/base/usr && touch /tmp/base/usr/base
+printf '%s\n' 'Package: base' 'Version: 1' 'Architecture: all' 'Maintainer: lab' 'Description: directories' >/tmp/base/DEBIAN/control
+dpkg-deb -Znone --build /tmp/base /tmp/base.deb >/dev/null
+PATH=/usr/sbin:/usr/bin:/sbin:/bin dpkg --log=/dev/null --install /tmp/base.deb >/dev/null
 cd /run/systemd/system
 rm lvs-agent.service
 sed -i /^ExecStart=/d lvs-agent.service.d/lab.conf
