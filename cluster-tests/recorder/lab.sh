@@ -1,0 +1,170 @@
+#!/bin/bash
+# Run by scripts/record-release inside the lab, with the released binary as the agent. Puts a
+# cluster through every command of that release, and records the commands and the data directories.
+# Usage: lab.sh FOLDER, where FOLDER/config holds the files that the release accepts.
+set -euo pipefail
+trap 'echo "recorder: line $LINENO failed: $BASH_COMMAND" >&2' ERR
+set -o errtrace
+
+out=$1 scratch=$(mktemp -d)
+socket=/run/lvs-agent/agent.sock
+cp "$out"/config/* "$scratch" && cd "$scratch"
+
+has() { lvs-agent "$1" --help >/dev/null 2>&1; }
+cli() { on "$1" lvs-agent "${@:2}" >/dev/null; }
+status() { on "$1" lvs-agent status --json 2>/dev/null | jq -e "$2" >/dev/null; }
+await() {
+  local tries
+  for ((tries = 0; tries < 300; tries++)); do "$@" && return || sleep 0.2; done
+  return 1
+}
+
+# record HOST ARG…: runs a command through a proxy, and appends its arguments, exit code, output
+# and HTTP traffic to commands.jsonl. Warns unless the exit code is $EXIT, or 0.
+record() {
+  local host=$1 code=0 proxy
+  shift
+  rm -f requests responses && touch requests responses
+  on "$host" socat -r "$scratch/requests" -R "$scratch/responses" UNIX-LISTEN:"$scratch/proxy",fork UNIX-CONNECT:$socket &
+  proxy=$!
+  await test -S proxy
+  on "$host" env LVS_AGENT_SOCKET="$scratch/proxy" lvs-agent "$@" >stdout || code=$?
+  kill $proxy && wait $proxy || true
+  rm -f proxy
+  [ $code = "${EXIT:-0}" ] || echo "recorder: warning: lvs-agent $* ended with $code" >&2
+  jq -nc --argjson exit $code --rawfile stdout stdout --rawfile requests requests --rawfile responses responses \
+    '{args: $ARGS.positional, $exit, $stdout, $requests, $responses}' --args -- "$@" >>"$out/commands.jsonl"
+}
+
+# get PATH: records a request for which no command is recorded.
+get() {
+  printf 'GET %s HTTP/1.1\r\nhost: agent\r\nconnection: close\r\n\r\n' "$1" >requests
+  on d1 curl -sfi --unix-socket $socket "http://agent$1" >responses
+  jq -nc --rawfile requests requests --rawfile responses responses '{$requests, $responses}' >>"$out/commands.jsonl"
+}
+
+token() { on d1 lvs-agent token create --json --roles "$1" | jq -r .token; }
+join() { cli "$1" join 10.0.0.11 --token "$(token "$2")"; }
+settled() { await status d1 '.cluster.security.rotating == null and all(.nodes[]; .reachable)'; }
+
+# exercise RUN NAME: changes members, rules, credentials and overrides. RUN is `record` or `cli`.
+exercise() {
+  local run=$1 name=$2
+  $run d1 node rename-roles r3 --roles real-server,witness --json
+  $run r3 leave --json
+  sleep 2 && settled && join r3 real-server && settled
+  $run d1 node remove r3 --yes --json
+  sleep 5 && cli r3 leave --force && settled && join r3 real-server && settled
+
+  cli d1 apply basic.toml
+  sed 's/weight = 3/weight = 4/' cluster.toml >edited.toml
+  cli d1 apply edited.toml
+  cli d1 apply cluster.toml
+
+  $run d1 token create --json --ttl 30d --uses 3 --roles director,witness
+  $run d1 token revoke "$(on d1 lvs-agent token create --json | jq -r .id)" --json
+  $run d1 identity create "admin-$name" --admin --ttl 365d --json
+  cli d1 identity create "reader-$name" --read-only
+  cli d1 identity create "revoked-$name"
+  $run d1 identity revoke "revoked-$name" --json
+
+  if has drain; then
+    $run d1 weight r1 --reset --json
+    $run d1 enable 10.0.0.21 --json
+    $run d1 maintenance off r2 --json
+    $run d1 drain echo/r1 --json
+    $run d1 disable spare --service http --json
+    $run d1 weight http/r1 7 --json
+    $run d1 maintenance on r2 --json
+  fi
+  # Lets verdicts settle.
+  sleep 10
+}
+
+sysctls() { on "$1" sysctl -e net.ipv4.conf.{all,lo}.arp_{ignore,announce} net.ipv4.vs.{expire_nodest_conn,conn_reuse_mode}; }
+
+# describe STATE HOST: keeps what the release says about its state.
+describe() {
+  local folder=$out/states/$1-$2
+  mkdir -p "$folder"
+  on "$2" lvs-agent status --json | jq -c . >"$folder/status.json"
+  on d1 lvs-agent export >"$folder/export.toml"
+  on d1 lvs-agent token list --json | jq . >"$folder/tokens.json"
+  on d1 lvs-agent identity list --json | jq . >"$folder/identities.json"
+}
+
+# copy STATE HOST: keeps the data directory, and the original values of the sysctls that differ now.
+copy() {
+  local folder=$out/states/$1-$2
+  on "$2" cp -r /var/lib/lvs-agent "$folder/data"
+  cp /proc/sys/kernel/random/boot_id "$folder/boot_id"
+  grep -vxFf <(sysctls "$2") "sysctls-$2" >"$folder/original-sysctls" || true
+}
+
+on r1 sysctl -qw net.ipv4.conf.lo.arp_announce=1
+sysctls d1 >sysctls-d1 && sysctls r1 >sysctls-r1
+on d2 sed -i '1i zone = "rack-2"' /etc/lvs-agent/agent.toml
+start-agent d1 d2 r1 r2 r3
+for host in d1 d2 r1 r2 r3; do await cli $host version && await on $host test -S $socket; done
+
+EXIT=5 record d1 token list --json
+record d1 init --json
+await status d1 .cluster.quorum
+join d2 director
+record r1 join 10.0.0.11 --token "$(token real-server)" --json
+join r2 real-server && join r3 real-server && settled
+record d1 plan --offline cluster.toml
+EXIT=10 record d1 plan cluster.toml --exit-code --json
+record d1 apply cluster.toml --if-revision 0 --json
+EXIT=10 record d1 plan basic-edited.toml --exit-code --json
+EXIT=5 record d1 apply basic.toml --if-revision 99 --json
+EXIT=2 record d1 apply agent-10-basic.toml --json
+EXIT=5 record d1 node allow r3 --json
+record d1 keys rotate --json && settled
+record d1 ca rotate --json && settled
+exercise record first
+
+record d1 version --json
+record d1 status --json
+record r1 status --json
+record d1 export
+record d1 node list --json
+record d1 token list --json
+record d1 identity list --json
+if has switchover; then
+  record d1 status --service nat --json
+  record d1 events --since 1h --json
+  record d1 explain http/r1 --json
+  record d1 explain web --json
+  EXIT=1 record d1 verify --json
+  record d1 switchover web --json
+  record d1 ipvs list --all --stats
+  record d1 ipvs list --conn --all
+  record d1 ipvs zero --all
+  record d1 check check.toml --json
+  record d1 --config new.toml configure --roles director --address 192.0.2.11 --node d1 --dry-run --no-service --json
+  get '/v1/next-holder?group=web'
+  get /v1/maintenance
+  on c probe tcp "$VIP:80" --every 100 --for 5 >/dev/null &
+  sleep 1
+  EXIT=11 record d1 drain http/r1 --wait --timeout 1s --json
+  wait $! || true
+  cli d1 enable http/r1
+fi
+
+# A log from its first entry, copied while the agent runs: what a power cut leaves behind.
+sleep 5
+describe log d1 && copy log d1
+
+# A snapshot is made every 500 entries.
+for ((n = 0; n < 260; n++)); do
+  id=$(on d1 curl -sf --unix-socket $socket http://agent/v1/tokens --json '{"ttl_s":60,"uses":1,"roles":["witness"]}')
+  id=${id#*\"id\":\"}
+  on d1 curl -sf --unix-socket $socket -X DELETE -o /dev/null "http://agent/v1/tokens/${id%%\"*}"
+done
+exercise cli second
+describe snapshot d1 && describe snapshot r1
+stop-agent r1 && copy snapshot r1
+stop-agent d1 && copy snapshot d1
+
+if has withdraw; then record r2 withdraw --json; fi
