@@ -13,6 +13,7 @@ mod answer_task;
 mod backing;
 mod effective_membership;
 mod fault;
+mod format3;
 mod heartbeat_task;
 pub mod io;
 mod later_votes;
@@ -35,6 +36,7 @@ mod vouching;
 pub(crate) mod wire;
 
 pub use fault::{RaftFault, RaftStartError};
+pub(crate) use io::disk::migration::MIGRATION_FILES;
 #[cfg(test)]
 pub(crate) use io::scratch::Scratch;
 pub use io::state_machine::{AppliedState, decode as decode_state};

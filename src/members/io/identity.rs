@@ -5,7 +5,7 @@ use crate::{
     link::io::files::{self, FileError},
     model::{NodeId, NodeName, TimingProfile},
     peers::BootstrapPeer,
-    raft::RejoinHint,
+    raft::{MIGRATION_FILES, RejoinHint},
 };
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
@@ -80,7 +80,7 @@ impl NodeIdentity {
     /// # Errors
     /// What the file system says; the node is then out of its cluster, and the rest may be removed by hand.
     pub fn forget(data_dir: &Path) -> Result<(), IdentityError> {
-        for file in [FILE, files::RAFT_LOG] {
+        for file in [FILE, files::RAFT_LOG].into_iter().chain(MIGRATION_FILES) {
             durable::remove(&data_dir.join(file))?;
         }
         files::forget(data_dir)?;

@@ -3,6 +3,8 @@
 //! Commits are two-phase. With redb's one-phase commit a damaged last commit looks like one that a power cut tore, and is rolled back
 //! silently: the node would forget a vote or an entry that it has promised to keep.
 
+pub mod migration;
+
 use super::store_error::StoreError;
 pub use crate::raft::message::StoredSnapshot;
 use crate::{

@@ -1,7 +1,7 @@
 //! openraft's log: read from memory, written by the writer's thread.
 
 use super::{
-    disk::{Contents, Disk, LogOwner, StoredSnapshot, seal_entry, seal_snapshot},
+    disk::{Contents, Disk, LogOwner, StoredSnapshot, migration, seal_entry, seal_snapshot},
     store_error::StoreError,
     writer::{DurabilitySender, LogCommand, LogWriter, QUEUE},
 };
@@ -75,7 +75,7 @@ impl LogStore {
         membership_observer: Arc<dyn MembershipObserver>,
     ) -> Result<(Self, Option<StoredSnapshot>), StoreError> {
         let path = data_dir.join(FILE);
-        let (disk, contents) = Disk::open(&path, stamp)?;
+        let (disk, contents) = migration::open(&path, stamp)?;
         Self::start(disk, contents, path, membership_observer, SINK_DEADLINE).await
     }
 

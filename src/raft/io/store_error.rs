@@ -43,6 +43,18 @@ pub enum StoreError {
         /// Ours.
         known: u32,
     },
+    /// A log of an earlier format holds something that the present one cannot.
+    #[error(
+        "the Raft log {} cannot be converted and is unchanged: {why}; install the version that wrote it, save the rules with `lvs-agent export`, \
+         and apply them to a new cluster",
+        path.display()
+    )]
+    Unconvertible {
+        /// The file.
+        path: PathBuf,
+        /// What stands in the way.
+        why: String,
+    },
     /// Another process has it open.
     #[error("the Raft log {} is in use by another process: is an agent running already?", path.display())]
     InUse {
