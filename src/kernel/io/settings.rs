@@ -1,5 +1,7 @@
 //! Reads and sets what the agent holds for as long as it needs it, with the values from before kept on disk.
 
+mod legacy;
+
 use super::{
     address::Addresses,
     ipvs::{Ipvs, TIMEOUT_ATTRIBUTES},
@@ -112,26 +114,43 @@ impl Settings {
 
     /// Puts the former value of one back, except where another program has changed the agent's value meanwhile, and forgets it.
     pub async fn restore(&self, name: &str) -> Result<(), DataPlaneError> {
-        let Some(mut record) = self.record()? else { return Ok(durable::remove(&self.record)?) };
+        let Some(mut record) = self.record()? else { return self.forget() };
         let Some((former, ours)) = record.values.remove(name) else { return Ok(()) };
         // These are the agent's alone, and read otherwise when an interface has changed meanwhile.
         let is_its_own = matches!(Place::of(name), Place::Segments(..) | Place::OwnTunnel(..));
         if is_its_own || self.value(name).await?.is_some_and(|present| is_alike(name, &present, &ours)) {
             self.write(name, &former).await?;
         }
-        if record.values.is_empty() { Ok(durable::remove(&self.record)?) } else { self.keep(&record) }
+        if record.values.is_empty() { self.forget() } else { self.keep(&record) }
     }
 
     fn keep(&self, record: &Former) -> Result<(), DataPlaneError> {
-        Ok(durable::write(&self.record, &serde_json::to_vec_pretty(record).expect("strings and numbers are JSON"))?)
+        durable::write(&self.record, &serde_json::to_vec_pretty(record).expect("strings and numbers are JSON"))?;
+        Ok(legacy::remove(self.data_dir())?)
+    }
+
+    fn forget(&self) -> Result<(), DataPlaneError> {
+        legacy::remove(self.data_dir())?;
+        Ok(durable::remove(&self.record)?)
+    }
+
+    fn data_dir(&self) -> &Path {
+        self.record.parent().expect("the record is a file in the data directory")
     }
 
     /// The record of this boot. A record that cannot be decoded is ignored: the settings are then left as they are.
     fn record(&self) -> Result<Option<Former>, DataPlaneError> {
-        let Some(content) = durable::read(&self.record, RECORD_BYTES)? else { return Ok(None) };
-        let former: Option<Former> = serde_json::from_slice(&content).ok();
+        let (content, older) = (durable::read(&self.record, RECORD_BYTES)?, legacy::read(self.data_dir())?);
+        let records = content.and_then(|content| serde_json::from_slice::<Former>(&content).ok()).into_iter().chain(older);
+        let mut records = records.filter(|record| record.version == VERSION).peekable();
+        if records.peek().is_none() {
+            return Ok(None);
+        }
         let boot = self.boot()?;
-        Ok(former.filter(|former| former.version == VERSION && former.boot == boot))
+        Ok(records.filter(|record| record.boot == boot).reduce(|newer, mut older| {
+            older.values.extend(newer.values);
+            older
+        }))
     }
 
     fn boot(&self) -> Result<String, DataPlaneError> {

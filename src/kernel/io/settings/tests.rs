@@ -138,3 +138,58 @@ async fn the_interface_of_a_vlan_has_a_dot_in_its_name() {
     machine.settings.set(redirects, "0").await.unwrap();
     assert_eq!(machine.of(redirects).await, (0, Some(1)));
 }
+
+/// A machine on which commit 2ff94a5 has changed two sysctls.
+fn with_legacy_record(name: &str) -> Machine {
+    let machine = Machine::new(name);
+    let record = r#"{"version": 1, "boot": "first", "values": {"all/arp_ignore": 0, "all/arp_announce": 1}}"#;
+    fs::write(machine.root.join("arp-former.json"), record).unwrap();
+    machine.by_hand(IGNORE, 1);
+    machine.by_hand(ANNOUNCE, 2);
+    machine
+}
+
+#[tokio::test]
+async fn a_legacy_record_is_restored_and_removed() {
+    let machine = with_legacy_record("legacy");
+    machine.settings.restore(IGNORE).await.unwrap();
+    assert_eq!((machine.of(IGNORE).await, machine.of(ANNOUNCE).await), ((0, None), (2, Some(1))));
+    assert!(!machine.root.join("arp-former.json").exists());
+    machine.settings.restore(ANNOUNCE).await.unwrap();
+    assert_eq!(machine.of(ANNOUNCE).await, (1, None));
+}
+
+#[tokio::test]
+async fn a_crash_before_the_legacy_record_is_removed_loses_nothing() {
+    let machine = with_legacy_record("legacy-crash");
+    let path = machine.root.join("arp-former.json");
+    let legacy = fs::read(&path).unwrap();
+    machine.settings.set(IGNORE, "2").await.unwrap();
+    fs::write(&path, legacy).unwrap();
+    machine.settings.restore(IGNORE).await.unwrap();
+    assert_eq!((machine.of(IGNORE).await, machine.of(ANNOUNCE).await), ((0, None), (2, Some(1))));
+}
+
+#[tokio::test]
+async fn a_legacy_record_of_an_earlier_boot_is_ignored() {
+    let machine = with_legacy_record("legacy-reboot");
+    machine.boot("second");
+    assert_eq!(machine.settings.former().unwrap(), BTreeMap::new());
+}
+
+#[tokio::test]
+async fn every_release_keeps_its_original_sysctls() {
+    let folders = |path: PathBuf| fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()).filter(|path| path.is_dir());
+    let releases = folders(Path::new(env!("CARGO_MANIFEST_DIR")).join("cluster-tests/releases"));
+    let mut checked = 0;
+    for state in releases.flat_map(|release| folders(release.join("states"))) {
+        let settings = Settings::open(&state.join("data"), Addresses::open().unwrap());
+        let former = Settings { boot_id: state.join("boot_id"), ..settings }.former().unwrap();
+        for line in fs::read_to_string(state.join("original-sysctls")).unwrap().lines() {
+            let (name, value) = line.split_once(" = ").unwrap();
+            assert_eq!(former.get(&name.replace('.', "/")).map(String::as_str), Some(value), "{name} in {}", state.display());
+            checked += 1;
+        }
+    }
+    assert!(checked > 0);
+}
