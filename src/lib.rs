@@ -25,6 +25,8 @@ pub mod neighbours;
 pub mod peers;
 pub mod raft;
 pub mod reconcile;
+#[cfg(test)]
+mod releases;
 pub mod repeats;
 pub mod rules;
 pub mod status;

@@ -15,6 +15,8 @@
 //! a *notice*, a signed datagram without a body, and then sends again what it said last.
 
 mod cipher;
+#[cfg(test)]
+mod fixed;
 mod header;
 mod peer;
 mod refusal;

@@ -3,7 +3,7 @@
 use std::fmt;
 
 /// The rooms of `src/`, in dependency order: a room imports only rooms above it.
-const ROOMS: [&str; 31] = [
+const ROOMS: [&str; 32] = [
     "null-histogram",
     "model",
     "clock",
@@ -34,6 +34,7 @@ const ROOMS: [&str; 31] = [
     "cli",
     "agent",
     "fuzzing",
+    "releases",
     "main",
 ];
 

@@ -1,0 +1,160 @@
+//! Commands, flags, routes, JSON, event kinds and configuration keys of a release still exist.
+//!
+//! `tests/released_commands.rs` checks the output and exit codes of the commands.
+
+use crate::{
+    api::{
+        self, AdminListener,
+        fake::{Fake, SocketDir},
+    },
+    cli::Args,
+    config::{AgentConfig, cluster},
+    events::EventHistory,
+    model::EventKind,
+    releases::fixtures::{Exchange, assert_none, list, losses, recordings, releases, text},
+    verify::Verification,
+};
+use clap::CommandFactory;
+use serde::{Serialize, de::DeserializeOwned};
+use serde_json::Value;
+use std::{path::Path, sync::Arc};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::UnixStream,
+};
+use tokio_util::sync::CancellationToken;
+
+/// The lines of `interface.tsv`: the command, the kind of item, and the item.
+fn items(release: &Path) -> Vec<[String; 3]> {
+    let columns = |line: &str| line.split('\t').map(str::to_owned).collect::<Vec<_>>().try_into().unwrap();
+    text(&release.join("interface.tsv")).lines().map(columns).collect()
+}
+
+fn has_item(command: &clap::Command, kind: &str, item: &str) -> bool {
+    let is_named = |arg: &clap::Arg| {
+        let longs = arg.get_long().into_iter().chain(arg.get_all_aliases().unwrap_or_default());
+        let shorts = arg.get_short().into_iter().chain(arg.get_all_short_aliases().unwrap_or_default());
+        longs.map(|long| format!("--{long}")).chain(shorts.map(|short| format!("-{short}"))).any(|name| name == item)
+    };
+    let mut args = command.get_arguments();
+    match kind {
+        "command" => command.find_subcommand(item).is_some(),
+        "switch" => args.any(|arg| is_named(arg) && arg.get_num_args().is_some_and(|count| count.min_values() == 0)),
+        "value" => args.any(|arg| is_named(arg) && arg.get_action().takes_values()),
+        "env" => args.any(|arg| arg.get_env().is_some_and(|name| name == item)),
+        "choice" => args.flat_map(clap::Arg::get_possible_values).any(|value| value.matches(item, false)),
+        "exit" => command.clone().render_long_help().to_string().lines().any(|line| line.starts_with(&format!("  {item} "))),
+        "event" => EventKind::ALL.iter().any(|kind| kind.text() == item && serde_json::to_value(kind).unwrap() == item),
+        _ => panic!("unknown kind of item: {kind}"),
+    }
+}
+
+#[test]
+fn the_command_line_loses_nothing() {
+    let mut root = Args::command();
+    root.build();
+    for release in releases() {
+        let lost = items(&release).into_iter().filter(|[path, kind, item]| {
+            let command = path.split_whitespace().try_fold(&root, |command, name| command.find_subcommand(name));
+            kind != "route" && !command.is_some_and(|command| has_item(command, kind, item))
+        });
+        assert_none(&release, lost.map(|[path, kind, item]| format!("lvs-agent {path}: {kind} {item} is gone")).collect());
+    }
+}
+
+#[test]
+fn recorded_configuration_files_are_accepted() {
+    for release in releases() {
+        let problems = list(&release.join("config")).into_iter().filter_map(|path| {
+            let (name, text) = (path.file_name()?.to_str()?, text(&path));
+            if name.starts_with("agent-") {
+                AgentConfig::parse(name, &text, "host").err()
+            } else {
+                cluster::parse(name, &text).err()
+            }
+        });
+        assert_none(&release, problems.flat_map(|problems| problems.lines().into_iter().collect::<Vec<_>>()).collect());
+    }
+}
+
+/// Sends a request to a fresh fake agent, and returns the status code.
+async fn status_of(request: &str, body: &str) -> u16 {
+    let (place, fake, shutdown) = (SocketDir::new("released-routes"), Arc::new(Fake::default()), CancellationToken::new());
+    // Lets a join finish.
+    fake.gate.notify_one();
+    let server = tokio::spawn(api::serve(AdminListener::bind(&place.socket()).unwrap(), fake, shutdown.clone()));
+    let head = "host: agent\r\nconnection: close\r\ncontent-type: application/json\r\ncontent-length";
+    let mut stream = UnixStream::connect(place.socket()).await.unwrap();
+    stream.write_all(format!("{request} HTTP/1.1\r\n{head}: {}\r\n\r\n{body}", body.len()).as_bytes()).await.unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.unwrap();
+    shutdown.cancel();
+    server.await.unwrap();
+    response.split(' ').nth(1).unwrap().parse().unwrap()
+}
+
+#[tokio::test]
+async fn routes_exist_and_accept_recorded_requests() {
+    for release in releases() {
+        let mut problems = Vec::new();
+        for [_, _, route] in items(&release).iter().filter(|[_, kind, _]| kind == "route") {
+            if matches!(status_of(&route.replace(['{', '}'], ""), "").await, 404 | 405) {
+                problems.push(format!("{route} is gone"));
+            }
+        }
+        for exchange in recordings(&release).into_iter().flat_map(|recording| recording.exchanges) {
+            let status = status_of(&exchange.request, &exchange.request_body).await;
+            if matches!(status, 400 | 404 | 405) {
+                problems.push(format!("{} {:.200} gets {status}", exchange.request, exchange.request_body));
+            }
+        }
+        assert_none(&release, problems);
+    }
+}
+
+/// Decodes a response into today's type and encodes it again: a field that the type lost is gone.
+fn response_losses(exchange: &Exchange) -> Vec<String> {
+    fn through<T: Serialize + DeserializeOwned>(json: Value) -> serde_json::Result<Value> {
+        serde_json::to_value(serde_json::from_value::<T>(json)?)
+    }
+    let route = exchange.request.split('?').next().unwrap();
+    let convert = match route {
+        _ if exchange.status >= 400 => through::<api::ErrorBody>,
+        "GET /v1/status" => through::<api::Status>,
+        "GET /v1/version" => through::<api::Version>,
+        "GET /v1/verify" => through::<Verification>,
+        "GET /v1/ipvs" => through::<Vec<api::NodeTable>>,
+        "GET /v1/ipvs/state" => through::<Vec<api::NodeIpvs>>,
+        "GET /v1/events" => through::<EventHistory>,
+        "GET /v1/maintenance" => through::<api::MaintenanceList>,
+        "GET /v1/next-holder" => through::<Option<api::NextHolder>>,
+        "GET /v1/tokens" => through::<Vec<api::TokenStatus>>,
+        "GET /v1/identities" => through::<Vec<api::IdentityStatus>>,
+        "POST /v1/plan" => through::<api::PlanAnswer>,
+        "POST /v1/apply" => through::<api::ApplyAnswer>,
+        "POST /v1/ipvs/zero" => through::<Vec<api::NodeZeroed>>,
+        "POST /v1/maintenance" => through::<api::MaintenanceAnswer>,
+        "POST /v1/switchover" => through::<api::SwitchoverAnswer>,
+        "POST /v1/node-maintenance" => through::<api::NodeMaintenanceAnswer>,
+        "POST /v1/tokens" => through::<api::TokenMade>,
+        "POST /v1/identities" => through::<api::IdentityMade>,
+        "POST /v1/init" => through::<api::InitAnswer>,
+        "POST /v1/join" => through::<api::JoinAnswer>,
+        "POST /v1/withdraw" => through::<api::WithdrawAnswer>,
+        // Text and empty objects. The responses of newer routes are checked through their commands.
+        _ => return Vec::new(),
+    };
+    let recorded: Value = serde_json::from_str(&exchange.response_body).unwrap();
+    match convert(recorded.clone()) {
+        Ok(today) => losses(&format!("{route}: "), &recorded, &today, Value::eq),
+        Err(error) => vec![format!("{route}: {error}")],
+    }
+}
+
+#[test]
+fn responses_keep_their_fields() {
+    for release in releases() {
+        let exchanges = recordings(&release).into_iter().flat_map(|recording| recording.exchanges);
+        assert_none(&release, exchanges.flat_map(|exchange| response_losses(&exchange)).collect());
+    }
+}
