@@ -2,6 +2,7 @@
 # A director whose clock runs 5% slow hands its VIP over and takes none, a voter whose clock runs 5% fast grants nothing, both are named in status, and both come back once their clocks run right.
 # lab: --rarely -- clocks are compared over ten seconds at a time, five times
 . "$(dirname "$0")/lib.sh"
+five_voters
 
 # skew HOST PERMILLE SECONDS: begins at once.
 skew() { start "skew_$1" skew-clock "$1" "$2" --for "$3" && wait_until 5 grep -q skewed "$SCRATCH/skew_$1"; }

@@ -19,6 +19,7 @@ rules() {
 LVS_LAB_CLUSTER_FILE=$(dirname "$0")/../cluster.toml
 rules 1 >"$SCRATCH/rules.toml"
 form-cluster --hosts d1,d2,r1,r2,r3 "$SCRATCH/rules.toml" || give_up "no cluster"
+five_voters
 sends_to_both() { sends_to "$1" r4 && sends_to "$1" r5; }
 whole() { held && both sends_to_both && [ "$(status d1 '[([.nodes[] | select(.reachable)] | length), (.cluster.voters | length), .cluster.quorum] | @csv')" = '5,5,true' ]; }
 

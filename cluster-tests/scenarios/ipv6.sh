@@ -93,6 +93,7 @@ have_v6() { local host && for host in d1 d2; do ! on $host ip -o addr show dev e
 one_has_v6() { [[ $(have_v6) =~ ^d.$ ]]; }
 five_vote() { [ "$(status d1 '.cluster.voters | length')" = 5 ]; }
 expect "a director has it" wait_until 10 one_has_v6
+five_voters
 expect "five nodes vote" wait_until 30 five_vote
 on c ip addr add $V6/128 dev eth0 nodad
 for server in r1 r2 r3; do power-off $server; done

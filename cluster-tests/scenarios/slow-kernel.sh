@@ -40,8 +40,8 @@ expect "$first waits for the kernel" stalled "$first"
 undisturbed_by holder
 join_line "stall_$first"
 
-# Three of five voters are left: both directors and r1.
-stop-agent r2 && stop-agent r3 || give_up "agents do not stop"
+# Two of three voters are left: both directors.
+stop-agent r1 || give_up "the agent does not stop"
 expect "$second waits for the kernel" stalled "$second"
 undisturbed_by voter
 join_line "stall_$second"

@@ -1,5 +1,5 @@
 #!/bin/bash
-# 28 real servers join two directors at once with one token: all are in within ten seconds, five vote, the rules are everywhere.
+# 28 real servers join two directors at once with one token: all are in within ten seconds, three vote, the rules are everywhere.
 # lab: --rarely --cluster none --real-servers 28 --zones 3 --memory 4096 --timeout 1500 -- thirty agents run
 . "$(dirname "$0")/lib.sh"
 
@@ -40,8 +40,8 @@ revision=$(status d1 .cluster.revision)
 behind=''
 for server in $servers; do [ "$(status "$server" .cluster.revision)" = "$revision" ] || behind+=" $server"; done
 expect_eq "who has other rules" "$behind" ""
-five() { [ "$(status d1 '.cluster.voters | length')" = 5 ]; }
-POLL=1 expect "five nodes vote" wait_until 60 five
+three() { [ "$(status d1 '[.nodes[] | select(.voter) | .zone] | [length, (unique | length)] | @csv')" = 3,3 ]; }
+POLL=1 expect "three nodes vote" wait_until 60 three
 status d1 '.nodes[] | select(.voter) | [.name, .zone, .voter_why] | @tsv'
 expect_eq "zones of the voters" "$(status d1 '[.nodes[] | select(.voter) | .zone] | unique | join(" ")')" "z1 z2 z3"
 expect_eq "directors that vote" "$(status d1 '[.nodes[] | select(.voter and (.roles | index("director"))) | .name] | join(" ")')" "d1 d2"

@@ -22,6 +22,7 @@ settled() { [ "$(status "$(seen_by)" "(.cluster.voters | length) % 2 == 1 and an
 weight=1
 applies() { sed "s/^weight = .*/weight = $weight/" "$LVS_LAB_CLUSTER" >"$SCRATCH/next.toml" && on "$(seen_by)" lvs-agent apply "$SCRATCH/next.toml" >"$SCRATCH/applied" 2>&1; }
 
+five_voters
 expect_eq voters_at_first "$(status d1 '.cluster.voters | length')" 5
 for round in 1 2 3 4; do
   victim=$(next_victim)

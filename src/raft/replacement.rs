@@ -104,3 +104,32 @@ impl Replacement {
         Disk::replace(&path, &data_dir.join(files::REPLACED_RAFT_LOG), owner, &changes)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        model::Level,
+        raft::{Scratch, io::disk::format_at},
+        rules::fixture::{cluster, name},
+    };
+
+    #[test]
+    fn a_recovered_log_opens_ahead_of_the_old_one_which_is_kept() {
+        let (dir, state) = (Scratch::new(), ClusterState { level: Level::MAX, ..cluster() });
+        let (me, path) = (state.nodes[&name("d1")].id, dir.path().join(files::RAFT_LOG));
+        let owner = LogOwner::new(&state.cluster_id, me.0);
+        Disk::create(&path, &owner).unwrap();
+        let log = Replacement::recovered(&state, me, LogPosition { term: 7, index: 900 }, Duration::ZERO).unwrap();
+        log.install(dir.path(), &state.cluster_id, me).unwrap();
+
+        let (_, contents) = Disk::open(&path, &owner).unwrap();
+        let snapshot = contents.snapshot.unwrap();
+        let end = snapshot.meta.last_log_id.unwrap();
+        assert_eq!(state_machine::decode(&snapshot.data).unwrap(), state);
+        assert!(end.leader_id.term > 7 + RECOVERY_TERMS && end.index > 900 && contents.vote.unwrap().leader_id > end.leader_id);
+        assert_eq!(snapshot.meta.last_membership.voter_ids().collect::<Vec<_>>(), [me.0]);
+        assert!(contents.level == Level::MAX && format_at(contents.level) > 15, "version 0.1.0 must refuse the file");
+        assert!(Disk::open(&dir.path().join(files::REPLACED_RAFT_LOG), &owner).unwrap().1.snapshot.is_none());
+    }
+}

@@ -1,6 +1,7 @@
 //! The checks of messages and of the JSON comparison. The modules below check the other fixtures.
 
 mod interface;
+mod layout;
 mod migration;
 mod state;
 

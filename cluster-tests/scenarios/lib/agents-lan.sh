@@ -31,7 +31,7 @@ agents_lan() {
     for host in r4 r5 r6; do printf '  [[service.server]]\n  name = "%s"\n  address = "%s"\n  agentless = true\n' $host "$(address $host)"; done
   } >"$SCRATCH/agents-lan.toml"
   said on d1 lvs-agent apply "$SCRATCH/agents-lan.toml" || return 1
-  wait_until 30 held && wait_until 30 both sends_to r4 && wait_until 30 five_vote && wait_until 10 three_answers
+  wait_until 30 held && wait_until 30 both sends_to r4 && five_voters && wait_until 30 five_vote && wait_until 10 three_answers
 }
 three_answers() { local n && for n in 1 2 3; do on c curl -sf -m 0.5 -o /dev/null "http://$VIP/" || return 1; done; }
 five_vote() { [ "$(status d1 '.cluster.voters | sort | join(" ")')" = "d1 d2 r1 r2 r3" ]; }

@@ -1,6 +1,8 @@
 # Sourced after lib.sh by scenarios in which r1 to r3, three of five voters, lose their power: r4 serves alone then, and does not vote.
 # shellcheck shell=bash
 
+five_voters
+
 lose_majority() { local server && for server in r1 r2 r3; do power-off $server; done; }
 regain_majority() { local server && for server in r1 r2 r3; do power-on $server; done; }
 

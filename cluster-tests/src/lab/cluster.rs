@@ -205,29 +205,36 @@ pub fn comes_back(wanted: &Wanted, members: &[Host], strict: bool) -> Result<()>
 /// Waits until there are as many voters as there will be: before that the loss of one machine may cost the majority. Voters are added
 /// one by one.
 fn all_vote(members: &[Host]) -> Result<()> {
-    let wanted = voters(members.len());
-    let mut voters = 0;
+    let (mut voters, mut wanted) = (0, 1);
     let done = ticks::poll(VOTERS_LIMIT, Duration::from_millis(250), || {
-        voters = members.first().and_then(|&founder| voters_of(founder).ok()).unwrap_or(0);
+        let core;
+        (voters, core) = members.first().and_then(|&founder| voters_of(founder).ok()).unwrap_or_default();
+        wanted = voters_among(members.len(), core);
         voters == wanted
     });
     if done { Ok(()) } else { bail!("{VOTERS_LIMIT:?} after the cluster served, {voters} of {wanted} voters vote") }
 }
 
-/// An odd number of the nodes votes, at most five, and at most three beside two directors.
-fn voters(nodes: usize) -> usize {
+/// An odd number of the nodes votes, at most five, and at most three if `core`, the number of
+/// directors and witnesses, is two.
+fn voters_among(nodes: usize, core: usize) -> usize {
     let odd = if nodes.is_multiple_of(2) { nodes.saturating_sub(1) } else { nodes };
-    odd.min(5)
+    odd.min(if core == 2 { 3 } else { 5 })
 }
 
-fn voters_of(host: Host) -> Result<usize> {
+/// The number of voters, and of directors and witnesses; 0 of those from a version that ignores roles.
+fn voters_of(host: Host) -> Result<(usize, usize)> {
     let output = daemons::command_on(host, "lvs-agent")?.args(["status", "--json"]).stdin(Stdio::null()).output()?;
     let status: serde_json::Value = serde_json::from_slice(&output.stdout)?;
     let cluster = &status["cluster"];
     // An agent that has just come back may have voters on its disk that it has not heard yet.
     let all_heard = status["nodes"].as_array().is_some_and(|nodes| nodes.iter().all(|node| node["reachable"] == true));
     let voters = cluster["voters"].as_array().filter(|_| cluster["quorum"] == true && all_heard);
-    Ok(voters.map_or(0, Vec::len))
+    let is_core = |node: &&serde_json::Value| {
+        let has = |role: &str| node["roles"].as_array().is_some_and(|roles| roles.iter().any(|own| own == role));
+        !cluster["level"].is_null() && (has("director") || has("witness"))
+    };
+    Ok((voters.map_or(0, Vec::len), status["nodes"].as_array().into_iter().flatten().filter(is_core).count()))
 }
 
 #[cfg(test)]
@@ -245,7 +252,8 @@ mod tests {
 
     #[test]
     fn an_odd_number_votes_and_never_more_than_five() {
-        assert_eq!([1, 2, 3, 4, 5, 6, 30].map(voters), [1, 1, 3, 3, 5, 5, 5]);
+        assert_eq!([1, 2, 3, 4, 5, 6, 30].map(|nodes| voters_among(nodes, 1)), [1, 1, 3, 3, 5, 5, 5]);
+        assert_eq!([2, 3, 5, 30].map(|nodes| voters_among(nodes, 2)), [1, 3, 3, 3]);
     }
 
     #[test]

@@ -168,14 +168,14 @@ fn elector<'a>(input: &MembershipInput<'a>, record: &'a NodeRecord, is_deaf: boo
     }
 }
 
-/// Whether a node votes before others, by its roles.
+/// Whether a node votes before others, by its roles. A real server that is also a witness is one that stays.
 pub fn precedence(record: &NodeRecord) -> Precedence {
     if record.roles.has(Role::Director) {
         Precedence::Director
-    } else if record.roles.has(Role::RealServer) {
-        Precedence::RealServer
-    } else {
+    } else if record.roles.has(Role::Witness) {
         Precedence::Witness
+    } else {
+        Precedence::RealServer
     }
 }
 

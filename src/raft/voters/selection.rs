@@ -359,3 +359,6 @@ impl Worth {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -62,7 +62,7 @@ pub fn open(path: &Path, owner: &LogOwner) -> Result<(Disk, Contents), StoreErro
 
 fn migrate(path: &Path, owner: &LogOwner) -> Result<(), StoreError> {
     // Stays open to the end: its lock keeps other processes out.
-    let old = Disk { database: open_database(path)?, path: path.to_owned() };
+    let old = Disk { database: open_database(path)?, path: path.to_owned(), owner: owner.clone() };
     let changes = catch_unwind(AssertUnwindSafe(|| convert(&old, owner)));
     let changes = changes.unwrap_or_else(|_| Err(damaged(path, "reading it fails on an internal check")))?;
 

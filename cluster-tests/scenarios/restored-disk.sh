@@ -1,0 +1,57 @@
+#!/bin/bash
+# Nodes that are put back to an earlier disk image catch up: the only voter of two, its follower, a voter of three, and one that was the only voter back then.
+# lab: --cluster none --timeout 600
+. "$(dirname "$0")/lib.sh"
+. "$(dirname "$0")/lib/lifecycle.sh"
+
+form-cluster --hosts d1,d2 "$CLUSTER_FILE" || give_up "no cluster"
+expect_eq "the only voter" "$(voters d1)" d1
+sleep 1
+take_image d1 d1-early && take_image d2 d2-early
+apply_weight d1 2 && apply_weight d1 3 && on d1 lvs-agent disable r3 >/dev/null || give_up "no changes"
+current=$(settings d1)
+catches_up() { # HOST NODES
+  expect "all agree after $1 was restored" wait_until 40 agree "$1" "$2"
+  figure "${1}_of_${2}_ms" "$WAITED"
+  expect_eq "the settings on $1" "$(settings "$1" | md5sum)" "$(md5sum <<<"$current")"
+}
+
+roll_back d2 d2-early
+catches_up d2 2
+roll_back d1 d1-early
+catches_up d1 2
+
+# The voter is restored and changed while the other director is off: the administrator's last change counts.
+power-off d2
+roll_back d1 d1-early
+wait_until 20 has_quorum d1 && sleep 5
+apply_weight d1 4 || give_up "the restored voter takes no change"
+current=$(settings d1)
+power-on d2
+expect "status names the node that differs" wait_until 30 problem d1 "state of node d2 differs"
+catches_up d2 2
+
+start-agent r1 && wait_until 10 answers r1
+on r1 lvs-agent join "$(address d1)" --token "$(token d1 --roles real-server)" >/dev/null || give_up "r1 does not join"
+expect "three vote" wait_until 30 eval '[ "$(voters d1)" = "d1 d2 r1" ]'
+take_image d2 d2-voter
+apply_weight d1 5 && current=$(settings d1)
+roll_back d2 d2-voter
+apply_weight d1 6 && current=$(settings d1)
+catches_up d2 3
+
+# By this image d1 decides alone. It must not take the VIP from d2.
+power-off d1 && wait_until 10 holds d2 && power-on d1 && wait_until 30 agree d2 3
+start watch watch-holders --every 10 --no-arp --for 100
+roll_back d1 d1-early
+catches_up d1 3
+end watch && join_line watch
+expect_eq holders_max "$(value holders_max "$LINE")" 1
+
+# The restored voter is needed for the majority: it must elect the current one.
+power-off r1 && power-off d1
+roll_back d2 d2-voter
+power-on d1
+expect "all agree once two voters are back" wait_until 40 agree d1 2
+expect_eq "the settings on d2" "$(settings d2 | md5sum)" "$(md5sum <<<"$current")"
+expect "no panic" no_panic

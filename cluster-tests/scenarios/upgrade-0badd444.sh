@@ -1,0 +1,88 @@
+#!/bin/bash
+# A cluster of the real 0badd444 binary is upgraded node by node under traffic, goes back, and is finished: no request fails, with either build as leader.
+# lab: --cluster none --alone --released 0badd444 --timeout 1500 -- twenty restarts, and twice 600 log entries so that snapshots are sent
+. "$(dirname "$0")/lib.sh"
+. "$(dirname "$0")/lib/lifecycle.sh"
+
+# The lab starts the program at this path. Each host has its own /run/lvs-agent, so a link there chooses its build.
+agent=$(readlink -f "$(command -v lvs-agent)")
+declare -A BUILD=([old]=$agent.old [new]=$agent.new) RUNS=()
+mv "$agent" "${BUILD[new]}" && cp "$LVS_LAB_RELEASED_0badd444" "${BUILD[old]}" && ln -s /run/lvs-agent/program "$agent" ||
+  give_up "the released binary cannot be put in place"
+mkdir -p /run/lvs-agent && ln -s "${BUILD[new]}" /run/lvs-agent/program
+hosts=(r1 r2 r3 d1 d2)
+install_on() { RUNS[$1]=$2 && on "$1" ln -sfn "${BUILD[$2]}" /run/lvs-agent/program; }
+for host in "${hosts[@]}"; do install_on "$host" old; done
+form-cluster "$CLUSTER_FILE" || give_up "no cluster"
+expect_eq "the versions at first" "$(status d1 '[.nodes[].version] | unique | join(" ")')" 0.1.0
+
+is_back() { [ "$(status "$1" '.cluster.quorum and all(.nodes[]; .reachable) and (.vips[0] | (.could_hold | length) == 1 and .less_fit == [])')" = true ]; }
+restart() { stop-agent "$1" && start-agent "$1" && wait_until 30 is_back "$1"; }
+switch() { # BUILD HOST…
+  local host
+  for host in "${@:2}"; do
+    install_on "$host" "$1"
+    expect "$host runs the $1 build and is back" restart "$host"
+  done
+}
+leads() { [ "${RUNS[$(status d1 .cluster.leader)]:-}" = "$1" ]; }
+lead_by() { # BUILD: restarts leaders until one of that build leads
+  local tries
+  for ((tries = 0; tries < 8; tries++)); do leads "$1" && return || restart "$(status d1 .cluster.leader)"; done
+  return 1
+}
+# snapshot_to HOST WEIGHT: the host misses more entries than the leader keeps.
+snapshot_to() {
+  local leader revision n
+  leader=$(status d1 .cluster.leader)
+  stop-agent "$1"
+  with_weight "$2" | on d1 "${BUILD[old]}" apply - >/dev/null
+  on d1 bash -c 'for ((n = 0; n < 620; n++)); do echo "url = http://agent/v1/tokens/00000000"; done |
+    curl -s --unix-socket /run/lvs-agent/agent.sock -X DELETE -K - >/dev/null'
+  revision=$(status d1 .cluster.revision)
+  mark
+  start-agent "$1"
+  expect "$1 (${RUNS[$1]}) catches up with $leader (${RUNS[$leader]})" wait_until 30 revision_is "$1" "$revision"
+  expect_eq "the leader meanwhile" "$(status d1 .cluster.leader)" "$leader"
+  # Events come from applied entries, so a node that got a snapshot has none for this revision.
+  expect "it did so by a snapshot" not on "$1" grep -qs "revision $revision\"" $DATA/events.jsonl
+  expect "which other nodes did not" on d1 grep -qs "revision $revision\"" $DATA/events.jsonl
+  wait_until 30 is_back "$1"
+}
+new_key() { { cat "$CLUSTER_FILE" && printf '[nodes]\nremove_servers_after = "1h"\n'; } | on "$1" lvs-agent "$2" -; }
+
+start probe on c probe http "http://$VIP/" --every 50 --for 3000 --log "$LVS_LAB_LOG/probe.log"
+switch new r3
+expect "an old build leads" leads old
+snapshot_to r3 2
+switch new d1
+refused "a newer key" 'remove_servers_after.*upgrade finish' new_key d1 apply
+refused "a plan with it" 'remove_servers_after.*upgrade finish' new_key d1 plan
+refused "the finish" 'd2 runs version 0.1.0' on d1 lvs-agent upgrade finish
+expect "upgrade status works" said on d1 lvs-agent upgrade status
+expect_eq "the nodes that block the finish" "$(on d1 lvs-agent upgrade status --json | jq -r '[.nodes[] | select(.blocks) | .name] | join(" ")')" "d2 r1 r2"
+switch new d2 r1
+expect "a new build leads" lead_by new
+snapshot_to r2 3
+switch new r2
+expect "a new build's backup at level 1" said on d1 lvs-agent backup /tmp/level-1.backup
+
+switch old "${hosts[@]}"
+expect "the old builds change the rules" apply_weight d1 4
+switch new "${hosts[@]}"
+expect "the upgrade is finished" said on d1 lvs-agent upgrade finish
+expect "the newer key is accepted" said new_key d2 apply
+expect "all nodes have the same state" wait_until 20 agree d1 5
+expect_eq "the level on r1" "$(status r1 .cluster.level)" 2
+expect "a node restarts at the new level" restart r1
+expect "the probe ran until here" end probe
+join_line probe
+expect_eq failed "$(value failed "$LINE")" 0
+figure requests "$(value sent "$LINE")"
+grep -v " ok" "$LVS_LAB_LOG/probe.log" | head -n 5
+expect "no Raft stopped and no worker panicked" not grep -lE "raft stopped|panicked at" "$LVS_LAB_LOG"/*.agent.log
+
+stop-agent r3 && install_on r3 old && start-agent r3
+expect "the old build refuses the finished cluster's log" wait_until 10 problem r3 "has format 16"
+stop-agent r3 && on r3 sh -c "rm -rf $DATA/*" && start-agent r3 && wait_until 10 answers r3
+refused "a join of the old build" "protocol version 20" on r3 lvs-agent join "$(address d1)" --token "$(token d1 --roles real-server)"

@@ -1,0 +1,45 @@
+//! Directors and witnesses keep a majority of their own, also while the voters change.
+
+use super::*;
+use proptest::prelude::*;
+
+/// Whether the directors and witnesses among `voters` are a majority.
+fn can_lose_all_servers(voters: &[&VoterCandidate<'_>]) -> bool {
+    voters.iter().filter(|voter| voter.precedence > Precedence::RealServer).count() * 2 > voters.len()
+}
+
+proptest! {
+    #[test]
+    fn the_voters_come_to_do_without_real_servers_and_never_need_them_again(
+        core in 2_usize..6,
+        nodes in prop::collection::vec((0_usize..4, any::<bool>(), any::<bool>(), any::<bool>()), 6..12),
+        calm: bool,
+    ) {
+        let zones: Vec<ZoneName> = ["a", "b", "c"].map(|zone| zone.parse().unwrap()).into();
+        let all: Vec<VoterCandidate<'_>> = nodes.iter().enumerate().map(|(n, (zone, _, alive, steady))| {
+            let (id, alive) = (NodeId(n as u64), *alive || n < core);
+            let precedence = if n >= core { Precedence::RealServer } else if n < 2 { Precedence::Director } else { Precedence::Witness };
+            let zone = zones.get(*zone).map_or(Zone::Own(id), Zone::Named);
+            VoterCandidate { id, is_me: n == 0, precedence, zone, present: alive, able: alive, steady: *steady }
+        }).collect();
+        let mut voting: Vec<NodeId> = all.iter().filter(|node| node.is_me || nodes[node.id.0 as usize].1).map(|node| node.id).take(MAX_VOTERS).collect();
+        let mut was_safe = false;
+        for _ in 0..30 {
+            let (voters, others): (Vec<_>, Vec<_>) = all.iter().partition(|node| voting.contains(&node.id));
+            if !decides(&voters) {
+                return Ok(());
+            }
+            prop_assert!(can_lose_all_servers(&voters) || !was_safe, "{voting:?}");
+            was_safe = can_lose_all_servers(&voters);
+            match next_move(&voters, &others, calm).and_then(|next| next.first(voters.len())) {
+                Some(VoterChange::Add(id)) => voting.push(id),
+                Some(VoterChange::Remove(id)) => voting.retain(|voter| *voter != id),
+                None => {
+                    prop_assert!(was_safe, "the voters stay at {voting:?}");
+                    return Ok(());
+                }
+            }
+        }
+        prop_assert!(false, "the voters keep changing");
+    }
+}
