@@ -11,6 +11,7 @@ before=$(settings "$survivor")
 refused "a recovery with a quorum" "nothing to recover" on "$survivor" lvs-agent recover --yes
 power-off "$lost" && power-off r1
 expect "the quorum is lost" wait_until 10 not has_quorum "$survivor"
+wait_until 10 not has_quorum r2
 expect "the VIP is held by fallback" wait_until 10 problem "$survivor" "by fallback"
 refused "a recovery on a real server" "no director" on r2 lvs-agent recover --yes
 refused "a recovery without --yes" "say --yes" on "$survivor" lvs-agent recover

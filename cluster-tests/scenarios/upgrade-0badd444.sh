@@ -37,7 +37,7 @@ snapshot_to() {
   leader=$(status d1 .cluster.leader)
   stop-agent "$1"
   with_weight "$2" | on d1 "${BUILD[old]}" apply - >/dev/null
-  on d1 bash -c 'for ((n = 0; n < 620; n++)); do echo "url = http://agent/v1/tokens/00000000"; done |
+  on d1 bash -c 'for ((n = 0; n < 620; n++)); do echo "url = http://agent/v1/tokens/0123456789abcdef"; done |
     curl -s --unix-socket /run/lvs-agent/agent.sock -X DELETE -K - >/dev/null'
   revision=$(status d1 .cluster.revision)
   mark
@@ -51,7 +51,7 @@ snapshot_to() {
 }
 new_key() { { cat "$CLUSTER_FILE" && printf '[nodes]\nremove_servers_after = "1h"\n'; } | on "$1" lvs-agent "$2" -; }
 
-start probe on c probe http "http://$VIP/" --every 50 --for 3000 --log "$LVS_LAB_LOG/probe.log"
+start probe on c probe http "http://$VIP/" --every 10 --for 3000 --log "$LVS_LAB_LOG/probe.log"
 switch new r3
 expect "an old build leads" leads old
 snapshot_to r3 2

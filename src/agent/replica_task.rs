@@ -162,7 +162,7 @@ impl ReplicaWatch {
             }
             let state = self.raft.state().borrow().clone();
             let newer = self.newest_replica(&state).await.filter(|newer| newer.revision >= state.revision);
-            // An administrator's changes since this start count more than those from before it.
+            // An administrator's changes since this start count more, also if a lost entry had the same id.
             if let Some(newer) = newer.filter(|_| baseline.as_ref().is_none_or(|then| has_same_settings(then, &state))) {
                 match self.raft.fetch_state(newer.id, newer.addr).await {
                     Ok(theirs) => {

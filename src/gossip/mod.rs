@@ -3,8 +3,8 @@
 //! A word is this node's own part, published whole and sent as single keys, so that a change costs a change. A view is what this node
 //! has heard of all. NodeStates are passed on by others, so each is signed by its node. Nothing here is authority: a death that gossip sees is a hint.
 
-pub mod facts;
-mod io;
+mod facts;
+pub mod io;
 pub mod keys;
 pub mod local_state;
 pub mod node_state;

@@ -42,6 +42,8 @@ pub use init_task::{FoundedCluster, InitError, InitSettings, init};
 pub use io::identity::{IdentityError, NodeIdentity};
 pub use join_settings::{external, gossip_seeds, join_settings};
 pub use join_task::{JoinError, JoinSettings, UNREACHABLE_HINT, join};
+#[cfg(test)]
+pub(crate) use message::Locate;
 pub(crate) use message::{AuthorityKeyOf, CertifyRequest};
 pub use recover_task::{RecoverError, Recovery};
 pub use rejoin_task::RejoinError;

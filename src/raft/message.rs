@@ -155,6 +155,9 @@ impl fmt::Debug for StoredSnapshot {
 pub struct FetchState {
     /// The state itself is wanted, too.
     pub snapshot: bool,
+    /// An entry of the sender's log; the answer says whether the receiver has it.
+    #[serde(with = "wire")]
+    pub entry: Option<LogId>,
 }
 
 impl Ask for FetchState {
@@ -174,6 +177,8 @@ pub struct StateAnswer {
     pub applied: Option<LogId>,
     /// The revision of its rules.
     pub revision: u64,
+    /// Its log lacks [`FetchState::entry`].
+    pub lacks_entry: bool,
     /// Its state, if that was requested.
     pub snapshot: Option<StoredSnapshot>,
 }

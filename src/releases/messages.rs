@@ -22,6 +22,7 @@ use crate::{
     verify,
     vip::LeaseMessage,
 };
+use crate::{members::Locate, raft::message::FetchState};
 use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
@@ -73,6 +74,8 @@ pub fn kinds() -> Vec<Kind> {
     kinds.extend(topic::<verify::Question>("machine"));
     kinds.extend(topic::<MoveVip>("switchover"));
     kinds.extend(topic::<ZeroCounters>("zero-counters"));
+    kinds.extend(topic::<FetchState>("state"));
+    kinds.extend(topic::<Locate>("locate"));
     kinds.extend(raft::kinds());
     kinds.extend(gossip::kinds());
     kinds.extend(signed::kinds());

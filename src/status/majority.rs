@@ -63,10 +63,10 @@ mod tests {
     }
 
     #[test]
-    fn two_directors_and_three_real_servers_are_told_what_one_more_director_changes() {
-        let found = said(5, &[Director, Director, RealServer, RealServer, RealServer]).unwrap();
+    fn one_director_and_four_real_servers_are_told_what_one_more_director_changes() {
+        let found = said(5, &[Director, RealServer, RealServer, RealServer, RealServer]).unwrap();
         assert!(
-            found.starts_with("3 of 5 voters are real servers only (r3, r4, r5). Without them there is no majority:"),
+            found.starts_with("4 of 5 voters are real servers only (r2, r3, r4, r5). Without them there is no majority:"),
             "{found}"
         );
         assert!(found.ends_with("; one more director or witness would vote instead of a real server"), "{found}");
@@ -81,10 +81,10 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_that_gets_more_voters_by_a_new_member_is_told_of_both_that_it_lacks() {
+    fn a_second_director_is_enough_where_a_fifth_member_would_add_voters() {
         let found = said(3, &[Director, RealServer, RealServer, RealServer]).unwrap();
         assert!(found.starts_with("2 of 3 voters are real servers only (r2, r3)."), "{found}");
-        assert!(found.ends_with("; 2 more directors or witnesses would vote instead of real servers"), "{found}");
+        assert!(found.ends_with("; one more director or witness would vote instead of a real server"), "{found}");
     }
 
     #[test]

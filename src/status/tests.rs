@@ -274,7 +274,9 @@ fn the_loss_of_the_quorum_is_told_with_what_goes_on() {
     assert_eq!((cluster.quorum, cluster.leader), (false, None));
     assert_eq!(
         status.problems,
-        ["no quorum: rules and verdicts are frozen, forwarding goes on; bring back a majority of the voters"]
+        [
+            "no quorum: rules and verdicts are frozen, forwarding goes on; bring back a majority of the voters, or run `lvs-agent recover` on a director if they are gone for good"
+        ]
     );
 }
 

@@ -8,8 +8,9 @@ use lvs_agent::{
 };
 use std::{collections::BTreeSet, time::Duration};
 
-/// How many voters a membership has at least and at most.
-const VOTERS: std::ops::RangeInclusive<usize> = 3..=5;
+/// How many voters a membership has at least and at most. Two directors vote alone while they
+/// replace the real server beside them.
+const VOTERS: std::ops::RangeInclusive<usize> = 2..=5;
 
 impl World {
     /// One thing goes wrong, or is put right.

@@ -8,11 +8,11 @@ fn the_field_names_are_the_documented_ones() {
         keys(&json),
         "cluster counts foreign guard_version no_fence nodes not_started notes problems self services version vips"
     );
-    assert_eq!(keys(&json["cluster"]), "id leader quorum revision security term voters");
+    assert_eq!(keys(&json["cluster"]), "id leader level quorum revision security term voters");
     assert_eq!(keys(&json["cluster"]["security"]), "authority barred key other_authorities other_keys rotating");
     assert_eq!(
         keys(&json["nodes"][0]),
-        "address certificate_expires_unix_s kernel maintenance_since_unix_s name reachable revision roles version voter voter_why withdrawn zone"
+        "address applied_index certificate_expires_unix_s kernel maintenance_since_unix_s name reachable revision roles state_hash version voter voter_why withdrawn zone"
     );
     assert_eq!(
         keys(&json["vips"][0]),

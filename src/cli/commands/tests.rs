@@ -207,6 +207,7 @@ fn every_command(file: &str, output: &str) -> Vec<String> {
                  node remove r3 --yes;node remove r3 --yes --json;node allow r3;node rename-roles r3 --roles witness;token create;\
                  token create --json;token list;token list --json;token revoke 5f0c2a9e11d3b7a4;identity create ann --output OUTPUT;\
                  identity create ann --output -;identity list;identity list --json;identity revoke ann;keys rotate;keys rotate --no-wait;\
+                 upgrade status;upgrade status --json;upgrade finish;backup OUTPUT;\
                  ca rotate;ca rotate --no-wait --json;explain r1;explain http/r1 --json;events;events --since 1h --kind server --json;drain r1;drain r1 --wait --json;disable r1;enable r1 --json;weight r1 5;switchover web;maintenance on;verify;verify --node d2 --json;ipvs list --all;ipvs save --node d1;ipvs zero --all;version;version --json";
     lines.split(';').map(|line| line.replace("FILE", file).replace("OUTPUT", output)).collect()
 }
@@ -221,7 +222,8 @@ async fn outside_of_a_cluster_every_command_that_is_about_one_says_the_same() {
     let lines = every_command(&file.display().to_string(), &output.display().to_string());
     let has_line = |name: &str| lines.iter().any(|line| *line == name || line.starts_with(&format!("{name} ")));
     let asks_an_agent = |command: &&clap::Command| {
-        !command.is_hide_set() && !["run", "configure", "check", "ipvs", "realserver-script"].contains(&command.get_name())
+        !command.is_hide_set()
+            && !["run", "configure", "check", "ipvs", "realserver-script", "recover"].contains(&command.get_name())
     };
     for command in Args::command().get_subcommands().filter(asks_an_agent) {
         let inner: Vec<String> =

@@ -93,9 +93,11 @@ impl Directory {
         self.sightings().moved(BootClock.now()).collect()
     }
 
-    /// Notes a connection from an address that is no member's.
+    /// Notes a connection, if the state has no member at its address.
     pub(super) fn note_caller(&self, ip: IpAddr) {
-        self.sightings().note_caller(ip.to_canonical(), BootClock.now());
+        if self.look(|known| known.state.node_at(ip.to_canonical()).is_none()) {
+            self.sightings().note_caller(ip.to_canonical(), BootClock.now());
+        }
     }
 
     /// The machines that have connected lately without being known as members, assuming that they

@@ -132,11 +132,9 @@ pub async fn serve(listener: TcpListener, port: Port, shutdown: CancellationToke
         // Connections from a member's address are never refused for failures: otherwise a machine that borrows the address for a moment could shut
         // the member out.
         let whose = whose(&port, from.ip());
-        if whose == AddressClass::Strangers {
-            port.directory.note_caller(from.ip());
-            if limits.wait(from.ip()).is_some() {
-                continue;
-            }
+        port.directory.note_caller(from.ip());
+        if limits.wait(from.ip()).is_some() && whose == AddressClass::Strangers {
+            continue;
         }
         let Some(slot) = limits.enter(from.ip(), whose) else { continue };
         let (port, limits, shutdown) = (port.clone(), limits.clone(), shutdown.clone());

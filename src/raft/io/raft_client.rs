@@ -107,6 +107,9 @@ impl RaftClient {
 
     /// A leader accepts a later term from any voter, and seldom from other nodes.
     fn later_vote(&self, theirs: Vote, ours: &Vote) -> Result<Vote, Unreachable<TypeConfig>> {
+        // After a disk restore, the later vote may be this node's own. openraft would not step down for that.
+        let is_own = theirs.leader_id.node_id == ours.leader_id.node_id;
+        let theirs = if is_own { Vote::new(theirs.leader_id.term, 0) } else { theirs };
         if self.directory.as_ref().is_none_or(|directory| directory.is_voter(self.to)) {
             return Ok(theirs);
         }

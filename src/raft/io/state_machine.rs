@@ -13,7 +13,7 @@ use crate::{
         message::MAX_SNAPSHOT_BYTES,
         types::{AppliedEntry, Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig},
     },
-    rules::{Before, ClusterState},
+    rules::{Before, ClusterState, Command},
 };
 use futures_util::{Stream, TryStreamExt};
 use openraft::{
@@ -60,6 +60,8 @@ pub fn decode(data: &[u8]) -> io::Result<ClusterState> {
 #[derive(Debug, Default)]
 pub struct AppliedState {
     pub(in crate::raft) meta: SnapshotMeta,
+    /// The last change of rules or drains since the snapshot.
+    pub(in crate::raft) last_change: Option<LogId>,
     /// The state.
     pub state: Arc<ClusterState>,
 }
@@ -103,6 +105,7 @@ impl io::Write for Hasher {
 /// The state and its snapshots.
 pub struct StateMachine {
     applied: Option<LogId>,
+    last_change: Option<LogId>,
     membership: StoredMembership,
     state: Arc<ClusterState>,
     first: watch::Sender<Arc<ClusterState>>,
@@ -139,7 +142,20 @@ impl StateMachine {
         let snapshots = Snapshots { log, newest: Arc::new(Mutex::new(stored)) };
         let membership = StoredMembership::default();
         let (first, whole) = Default::default();
-        (Self { applied: None, membership, state: Arc::default(), first, publish, whole, events, snapshots }, published)
+        (
+            Self {
+                applied: None,
+                last_change: None,
+                membership,
+                state: Arc::default(),
+                first,
+                publish,
+                whole,
+                events,
+                snapshots,
+            },
+            published,
+        )
     }
 
     /// The state, for the one task that is to run first when it has changed. Tasks run in the order in which they were woken, and one watch wakes all who wait for it in
@@ -171,6 +187,12 @@ impl StateMachine {
             EntryPayload::Blank => Ok(None),
             EntryPayload::Normal(packed) => {
                 let change = packed.command()?;
+                if matches!(
+                    change,
+                    Command::Apply { .. } | Command::Edit { .. } | Command::Maintenance { .. } | Command::NodeMaintenance { .. }
+                ) {
+                    self.last_change = Some(id);
+                }
                 let before = Before::of(&self.state, &change);
                 let result = Arc::make_mut(&mut self.state).apply(&change);
                 if let (Ok(_), Some(origin)) = (&result, packed.origin()) {
@@ -197,7 +219,11 @@ impl StateMachine {
         let applied = self.applied.as_ref().map_or(0, |id| id.index);
         let voters = self.membership.membership().voter_ids().map(NodeId).collect();
         self.publish.send_replace(Published { state: self.state.clone(), applied, voters });
-        self.whole.send_replace(Arc::new(AppliedState { meta: self.meta(), state: self.state.clone() }));
+        self.whole.send_replace(Arc::new(AppliedState {
+            meta: self.meta(),
+            last_change: self.last_change,
+            state: self.state.clone(),
+        }));
     }
 }
 
@@ -241,7 +267,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, data: Vec<u8>) -> Result<(), io::Error> {
         let state = decode(&data)?;
         self.snapshots.save(StoredSnapshot { meta: meta.clone(), data }).await?;
-        self.applied = meta.last_log_id;
+        (self.applied, self.last_change) = (meta.last_log_id, None);
         self.membership = meta.last_membership.clone();
         self.state = Arc::new(state.restored());
         self.publish();

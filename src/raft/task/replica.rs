@@ -82,7 +82,8 @@ impl RaftNode {
         conflicts
     }
 
-    /// Asks the node at `addr` how far it has come. `None`: it is no director, or not ahead.
+    /// Asks the node at `addr` how far it has come. `None`: it is no director, is not ahead, or
+    /// lacks an administrator's last change on this node, which counts more than older ones.
     ///
     /// # Errors
     /// No answer. Version 0.1.0 closes the connection.
@@ -92,9 +93,10 @@ impl RaftNode {
         addr: SocketAddr,
         within: Duration,
     ) -> Result<Option<NewerReplica>, CallError> {
-        let (answer, certificate) = self.peers().call_at(id, addr, &FetchState { snapshot: false }, within).await?;
+        let request = FetchState { snapshot: false, entry: self.inner.applied.borrow().last_change };
+        let (answer, certificate) = self.peers().call_at(id, addr, &request, within).await?;
         let is_director = self.directory().status(&certificate, answer.node).is_ok_and(|status| directs(&status, &certificate));
-        let is_ahead = answer.applied.is_some_and(|applied| !self.log().has(&applied));
+        let is_ahead = !answer.lacks_entry && answer.applied.is_some_and(|applied| !self.log().has(&applied));
         Ok((is_director && is_ahead).then_some(NewerReplica { id: answer.node, addr, revision: answer.revision }))
     }
 
@@ -103,7 +105,7 @@ impl RaftNode {
     /// # Errors
     /// Why there is none, in one line.
     pub async fn fetch_state(&self, id: NodeId, addr: SocketAddr) -> Result<FetchedState, String> {
-        let called = self.peers().call_at(Some(id), addr, &FetchState { snapshot: true }, FETCH_DEADLINE).await;
+        let called = self.peers().call_at(Some(id), addr, &FetchState { snapshot: true, entry: None }, FETCH_DEADLINE).await;
         let (answer, _) = called.map_err(|error| error.to_string())?;
         let snapshot = answer.snapshot.ok_or("it sent no state")?;
         let index = snapshot.meta.last_log_id.ok_or("it has no state yet")?.index;
@@ -118,7 +120,8 @@ impl RaftNode {
         let applied = self.inner.applied.borrow().clone();
         let term = self.raft().metrics().borrow_watched().current_term;
         let (meta, revision) = (applied.meta.clone(), applied.state.revision);
-        let mut answer = StateAnswer { node: self.id(), term, applied: meta.last_log_id, revision, snapshot: None };
+        let lacks_entry = request.entry.is_some_and(|entry| !self.log().has(&entry));
+        let mut answer = StateAnswer { lacks_entry, node: self.id(), term, applied: meta.last_log_id, revision, snapshot: None };
         if request.snapshot {
             let encoded = spawn_blocking(move || applied.encode()).await.map_err(|error| error.to_string())?;
             answer.snapshot = Some(StoredSnapshot { meta, data: encoded.map_err(|error| error.to_string())? });

@@ -58,7 +58,7 @@ impl Liveness {
         self.nodes.get(name).filter(|spell| spell.heard && !spell.live).map(|spell| spell.since)
     }
 
-    /// Members that were dead and have not been back for long.
+    /// Members that were dead and have not been back for long, or have fallen silent again only lately.
     pub fn lately_back(&self, now: BootInstant) -> BTreeSet<NodeName> {
         self.nodes.iter().filter(|(_, spell)| spell.is_lately_back(now)).map(|(name, _)| name.clone()).collect()
     }
@@ -85,7 +85,8 @@ impl Spell {
 
     fn is_lately_back(&self, now: BootInstant) -> bool {
         let Some(doublings) = self.deaths.checked_sub(1) else { return false };
-        self.live && now.saturating_since(self.since) < PROBATION * 2_u32.pow(doublings.min(MOST_DOUBLINGS))
+        let probation = PROBATION * 2_u32.pow(doublings.min(MOST_DOUBLINGS));
+        now.saturating_since(self.since) < if self.live { probation } else { 2 * probation }
     }
 }
 
@@ -146,7 +147,7 @@ mod tests {
         assert_eq!(liveness.lately_back(at(219)), BTreeSet::from([name()]));
         assert!(liveness.lately_back(at(220)).is_empty());
         look(&mut liveness, false, 300);
-        assert!(liveness.lately_back(at(300)).is_empty(), "it is silent");
+        assert_eq!(liveness.lately_back(at(300)), BTreeSet::from([name()]), "it is silent again");
         look(&mut liveness, true, 360);
         assert_eq!(liveness.lately_back(at(479)), BTreeSet::from([name()]));
         assert!(liveness.lately_back(at(480)).is_empty());

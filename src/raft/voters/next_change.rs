@@ -1,4 +1,4 @@
-//! The next membership change: up to five voters, an odd number of them, directors first, spread over zones, the living instead of the
+//! The next membership change: up to five voters, an odd number of them, directors and witnesses first, spread over zones, the living instead of the
 //! dead, one at a time. Pure.
 
 use super::selection::{self, Precedence, VoterCandidate, VoterChange, Zone, best_addition, voter_limit};
@@ -157,12 +157,14 @@ fn elector<'a>(input: &MembershipInput<'a>, record: &'a NodeRecord, is_deaf: boo
     let is_me = record.id == input.me;
     let follows = input.members.addresses.contains_key(&record.id) && input.caught_up.contains(&record.id);
     let is_heard = if is_deaf { input.acking.contains(&record.id) } else { input.live.contains(&record.name) };
+    // A director or witness gets its vote back as soon as it returns, so one that flaps keeps it longer.
+    let is_awaited = precedence(record) > Precedence::RealServer && input.lately_back.contains(&record.name);
     VoterCandidate {
         id: record.id,
         is_me,
         precedence: precedence(record),
         zone: record.zone.as_ref().map_or(Zone::Own(record.id), Zone::Named),
-        present: is_me || is_deaf || input.silent_for.get(&record.name).is_none_or(|silent| *silent < DEAD_AFTER),
+        present: is_me || is_deaf || is_awaited || input.silent_for.get(&record.name).is_none_or(|silent| *silent < DEAD_AFTER),
         able: is_me || (follows && is_heard),
         steady: !input.lately_back.contains(&record.name),
     }

@@ -292,8 +292,15 @@ fn some_changes() -> impl Strategy<Value = Vec<Command>> {
 
 /// The state as it comes out of a snapshot.
 fn restored(state: &ClusterState) -> ClusterState {
-    let bytes = bincode::serde::encode_to_vec(state, bincode::config::standard()).unwrap();
-    bincode::serde::decode_from_slice(&bytes, bincode::config::standard()).unwrap().0
+    // Field by field, since JSON has no such keys and bincode needs `link` for fields that a level added.
+    fn again<T: Serialize + serde::de::DeserializeOwned>(value: &T) -> T {
+        let bytes = bincode::serde::encode_to_vec(value, bincode::config::standard()).unwrap();
+        bincode::serde::decode_from_slice(&bytes, bincode::config::standard()).unwrap().0
+    }
+    let rules = serde_json::from_value(serde_json::to_value(&state.rules).unwrap()).unwrap();
+    let (verdicts, maintenance, nodes, security) =
+        again(&(state.verdicts.clone(), state.maintenance.clone(), state.nodes.clone(), state.security.clone()));
+    ClusterState { rules, verdicts, maintenance, nodes, security, ..state.clone() }
 }
 
 proptest! {

@@ -126,10 +126,11 @@ fn one_voter_becomes_three_and_three_become_five() {
     assert_eq!(step(&Case { nodes: "d1 d2 r3", learners: &[2, 3], ..CALM }), promote(2));
     assert_eq!(step(&Case { nodes: "d1 d2 r3", voters: &[&[1, 2]], learners: &[3], ..CALM }), promote(3));
     assert_eq!(step(&Case { nodes: "d1 d2 r3 r4", voters: three, learners: &[4], ..CALM }), None);
-    assert_eq!(step(&Case { nodes: "d1 d2 r3 r4 r5", voters: three, learners: &[4, 5], ..CALM }), promote(4));
-    assert_eq!(step(&Case { nodes: "d1 d2 r3 r4 r5", voters: &[&[1, 2, 3, 4]], learners: &[5], ..CALM }), promote(5));
+    assert_eq!(step(&Case { nodes: "d1 d2 r3 r4 r5", voters: three, learners: &[4, 5], ..CALM }), None, "two directors");
+    assert_eq!(step(&Case { nodes: "d1 d2 w3 r4 r5", voters: three, learners: &[4, 5], ..CALM }), promote(4));
+    assert_eq!(step(&Case { nodes: "d1 d2 w3 r4 r5", voters: &[&[1, 2, 3, 4]], learners: &[5], ..CALM }), promote(5));
     assert_eq!(
-        step(&Case { nodes: "d1 d2 r3 r4 r5 r6 r7", voters: &[&[1, 2, 3, 4, 5]], learners: &[6, 7], ..CALM }),
+        step(&Case { nodes: "d1 d2 w3 r4 r5 r6 r7", voters: &[&[1, 2, 3, 4, 5]], learners: &[6, 7], ..CALM }),
         None,
         "five are enough"
     );
@@ -239,7 +240,7 @@ fn a_dead_voter_is_replaced_and_a_silent_one_waited_for() {
     assert_eq!(step(&Case { behind: &[4], ..dead }), None);
     assert_eq!(step(&Case { silent: &[4], ..dead }), None);
     assert_eq!(step(&Case { silent: &[3], ..dead }), None, "one of three decides nothing");
-    let five = Case { nodes: "d1 d2 r3 r4 r5 r6", voters: &[&[1, 2, 3, 4, 5]], learners: &[6], ..dead };
+    let five = Case { nodes: "d1 d2 w3 r4 r5 r6", voters: &[&[1, 2, 3, 4, 5]], learners: &[6], ..dead };
     assert_eq!(step(&five), demote(2), "five never become six: the dead one first");
     assert_eq!(step(&Case { voters: &[&[1, 3, 4, 5]], learners: &[2, 6], ..five }), promote(6));
     assert_eq!(step(&Case { voters: &[&[1, 3, 4, 5]], learners: &[2, 6], lately_back: &[6], ..five }), promote(6));
@@ -266,9 +267,12 @@ fn an_idle_director_displaces_a_real_server_in_calm_times() {
     assert_eq!(step(&four), promote(4));
     assert_eq!(step(&Case { voters: &[&[1, 2, 3, 4]], learners: &[], ..four }), demote(3));
     assert_eq!(step(&Case { voters: &[&[1, 2, 4]], learners: &[3], ..four }), None, "once");
-    assert_eq!(step(&Case { quiet_ms: CALM_MS - 1, ..four }), None);
-    assert_eq!(step(&Case { lately_back: &[4], ..four }), None);
-    assert_eq!(step(&Case { silent: &[2], ..four }), None, "first it should be known what becomes of that one");
+    assert_eq!(step(&Case { quiet_ms: SPACING_MS, lately_back: &[4], ..four }), promote(4), "the second director does not wait");
+    let third = Case { nodes: "d1 d2 r3 d4", ..four };
+    assert_eq!(step(&third), promote(4));
+    assert_eq!(step(&Case { quiet_ms: CALM_MS - 1, ..third }), None);
+    assert_eq!(step(&Case { lately_back: &[4], ..third }), None);
+    assert_eq!(step(&Case { silent: &[2], ..third }), None, "first it should be known what becomes of that one");
     assert_eq!(step(&Case { nodes: "d1 r2 r3 d4 r5", learners: &[4, 5], quiet_ms: SPACING_MS, ..four }), promote(4));
 }
 
@@ -289,7 +293,7 @@ fn voters_are_spread_over_zones() {
     assert_eq!(step(&three), promote(2));
     assert_eq!(step(&Case { voters: &[&[1, 2]], learners: &[3, 4], ..three }), promote(4), "a zone is not to have them all");
     assert_eq!(step(&Case { nodes: "d1@a d2@b r3@a r4@c", voters: &[&[1, 2]], learners: &[3, 4], ..three }), promote(4));
-    assert_eq!(step(&Case { voters: &[&[1, 2, 3]], learners: &[4], ..three }), promote(4), "nor to keep them");
+    assert_eq!(step(&Case { voters: &[&[1, 2, 3]], learners: &[4], ..three }), demote(3), "nor to keep them");
     assert_eq!(step(&Case { voters: &[&[1, 2, 3, 4]], learners: &[], ..three }), demote(3));
     let spread = Case { nodes: "d1@a r2@b r3@c d4@a d5@a", voters: &[&[1, 2, 3]], learners: &[4, 5], ..CALM };
     assert_eq!(step(&spread), None, "five would hang on zone a");

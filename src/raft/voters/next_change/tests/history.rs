@@ -10,11 +10,12 @@ use crate::{
         selection::most_voters,
     },
 };
-use proptest::prelude::*;
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
+
+mod random;
 
 const TICK: Duration = Duration::from_secs(5);
 /// Where nothing depends on what happens within it; longer than the leader waits for calm.
@@ -180,7 +181,9 @@ impl World {
         let gone = self.voters().iter().filter(|id| self.nodes.values().all(|node| node.id != **id)).count();
         assert!(self.voters().len() <= 5 + gone.min(1) && self.voters().len() - gone <= 5, "{change:?} made {:?}", self.voters());
         let left = before > self.voters().len() && matches!(change, MembershipChange::Demote(_));
-        let floor = most_voters(self.nodes.len()).min(3);
+        // Two directors replace the real server beside them by going through the two of them alone.
+        let directs = |id: &NodeId| self.nodes.values().any(|node| node.id == *id && node.roles.has(Role::Director));
+        let floor = most_voters(self.nodes.len()).min(if self.voters().iter().all(directs) { 2 } else { 3 });
         assert!(!left || self.voters().len() >= floor, "{change:?} left {:?} of {} members", self.voters(), self.nodes.len());
     }
 
@@ -207,7 +210,9 @@ impl World {
         let sets = (1_u32..1 << alive.len()).map(|bits| {
             alive.iter().enumerate().filter(|(at, _)| bits >> at & 1 == 1).map(|(_, node)| *node).collect::<Vec<_>>()
         });
-        let allowed = sets.filter(|set| set.len() % 2 == 1 && set.len() <= most);
+        let directors = |set: &[&NodeRecord]| set.iter().filter(|node| node.roles.has(Role::Director)).count();
+        let spares_servers = |set: &[&NodeRecord]| directors(&alive) < 2 || directors(set) * 2 > set.len();
+        let allowed = sets.filter(|set| set.len() % 2 == 1 && set.len() <= most && spares_servers(set));
         allowed.map(|set| self.worth(&set)).max().unwrap()
     }
 }
@@ -220,7 +225,7 @@ fn minutes(minutes: u64) -> Duration {
     Duration::from_secs(60 * minutes)
 }
 
-const SEVEN: [&str; 7] = ["d1", "d2", "r3", "r4", "r5", "r6", "r7"];
+const SEVEN: [&str; 7] = ["d1", "d2", "d3", "r4", "r5", "r6", "r7"];
 
 #[test]
 fn voters_killed_one_by_one_leave_a_majority_down_to_three_of_seven() {
@@ -297,104 +302,4 @@ fn a_node_that_restarts_within_the_minute_changes_nothing() {
         world.pass(minutes(2));
     }
     assert_eq!(world.changes.len(), before);
-}
-
-#[derive(Clone, Debug)]
-enum Event {
-    Kill(usize),
-    Return(usize),
-    Leave(usize),
-    Join { director: bool, zone: u8 },
-}
-
-fn event() -> impl Strategy<Value = (Event, u64)> {
-    let event = prop_oneof![
-        3 => (0_usize..8).prop_map(Event::Kill),
-        3 => (0_usize..8).prop_map(Event::Return),
-        1 => (0_usize..8).prop_map(Event::Leave),
-        1 => (any::<bool>(), 0_u8..5).prop_map(|(director, zone)| Event::Join { director, zone }),
-    ];
-    (event, prop_oneof![0_u64..40, 40_u64..400])
-}
-
-fn word(id: usize, director: bool, zone: u8) -> String {
-    let role = if director { 'd' } else { 'r' };
-    // Zones 0 and 1 are none.
-    if zone < 2 { format!("{role}{id}") } else { format!("{role}{id}@z{zone}") }
-}
-
-impl World {
-    fn happens(&mut self, event: &Event, last: &mut usize) {
-        let nth = |n: usize| self.nodes.values().map(|node| node.id.0).nth(n % self.nodes.len());
-        match event {
-            Event::Kill(n) => {
-                if let Some(id) = nth(*n) {
-                    self.kill(id);
-                }
-            }
-            Event::Return(n) => self.alive.extend(nth(*n).map(NodeId)),
-            Event::Leave(n) => {
-                if let Some(id) = nth(*n) {
-                    self.leave(id);
-                }
-            }
-            Event::Join { director, zone } => {
-                if self.nodes.len() < 8 {
-                    *last += 1;
-                    self.join(&word(*last, *director, *zone));
-                }
-            }
-        }
-    }
-
-    fn record(&self, id: &NodeId) -> &NodeRecord {
-        self.nodes.values().find(|node| node.id == *id).expect("voters are members when all has come to rest")
-    }
-}
-
-proptest! {
-    #![proptest_config(ProptestConfig::with_cases(150))]
-    /// No step costs the majority (asserted at each), steps come to rest, and then the voters are the best that can be had.
-    #[test]
-    fn whatever_happens_the_voters_come_to_rest_at_their_best(
-        nodes in proptest::collection::vec((any::<bool>(), 0_u8..5), 1..9),
-        events in proptest::collection::vec(event(), 0..14),
-        all_return: bool,
-    ) {
-        let words: Vec<String> = nodes.iter().zip(1..).map(|((director, zone), id)| word(id, *director, *zone)).collect();
-        let mut world = World::of(&words.iter().map(String::as_str).collect::<Vec<_>>());
-        let mut last = words.len();
-        world.pass(minutes(1));
-        for (event, seconds) in &events {
-            world.happens(event, &mut last);
-            world.pass(Duration::from_secs(*seconds));
-        }
-        if all_return {
-            world.alive.extend(world.nodes.values().map(|node| node.id).collect::<Vec<_>>());
-        }
-        // Longer than anybody's probation.
-        world.pass_by(minutes(45), 2 * LONG_TICK);
-        let changes = world.changes.len();
-        world.pass_by(minutes(30), 2 * LONG_TICK);
-        prop_assert_eq!(world.changes.len(), changes, "no rest: {:?}", world.changes);
-        prop_assert!(changes <= 12 * (nodes.len() + events.len()));
-        if world.leader.is_none() {
-            return Ok(());
-        }
-        let all_alive = world.nodes.values().all(|node| world.alive.contains(&node.id));
-        if all_return || all_alive {
-            let voters: Vec<&NodeRecord> = world.voters().iter().map(|id| world.record(id)).collect();
-            prop_assert_eq!(world.worth(&voters), world.best(), "{:?}", world.ids());
-            prop_assert_eq!(world.members.addresses.len(), world.nodes.len());
-        } else if world.voters().iter().all(|id| world.nodes.values().any(|node| node.id == *id)) {
-            let voters: Vec<&NodeRecord> = world.voters().iter().map(|id| world.record(id)).collect();
-            // With some dead, at least nobody dead votes while a living member could.
-            let dead_votes = voters.iter().any(|node| !world.alive.contains(&node.id));
-            let (idle, zoned) = (
-                world.nodes.values().filter(|node| world.alive.contains(&node.id) && !world.voters().contains(&node.id)).count(),
-                world.nodes.values().any(|node| node.zone.is_some()),
-            );
-            prop_assert!(zoned || !dead_votes || idle == 0, "{:?} {:?}", world.ids(), world.alive);
-        }
-    }
 }

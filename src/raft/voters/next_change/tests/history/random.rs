@@ -1,0 +1,104 @@
+//! Random histories of members that die, return, leave and join.
+
+use super::*;
+use proptest::prelude::*;
+
+#[derive(Clone, Debug)]
+enum Event {
+    Kill(usize),
+    Return(usize),
+    Leave(usize),
+    Join { director: bool, zone: u8 },
+}
+
+fn event() -> impl Strategy<Value = (Event, u64)> {
+    let event = prop_oneof![
+        3 => (0_usize..8).prop_map(Event::Kill),
+        3 => (0_usize..8).prop_map(Event::Return),
+        1 => (0_usize..8).prop_map(Event::Leave),
+        1 => (any::<bool>(), 0_u8..5).prop_map(|(director, zone)| Event::Join { director, zone }),
+    ];
+    (event, prop_oneof![0_u64..40, 40_u64..400])
+}
+
+fn word(id: usize, director: bool, zone: u8) -> String {
+    let role = if director { 'd' } else { 'r' };
+    // Zones 0 and 1 are none.
+    if zone < 2 { format!("{role}{id}") } else { format!("{role}{id}@z{zone}") }
+}
+
+impl World {
+    fn happens(&mut self, event: &Event, last: &mut usize) {
+        let nth = |n: usize| self.nodes.values().map(|node| node.id.0).nth(n % self.nodes.len());
+        match event {
+            Event::Kill(n) => {
+                if let Some(id) = nth(*n) {
+                    self.kill(id);
+                }
+            }
+            Event::Return(n) => self.alive.extend(nth(*n).map(NodeId)),
+            Event::Leave(n) => {
+                if let Some(id) = nth(*n) {
+                    self.leave(id);
+                }
+            }
+            Event::Join { director, zone } => {
+                if self.nodes.len() < 8 {
+                    *last += 1;
+                    self.join(&word(*last, *director, *zone));
+                }
+            }
+        }
+    }
+
+    fn record(&self, id: &NodeId) -> &NodeRecord {
+        self.nodes.values().find(|node| node.id == *id).expect("voters are members when all has come to rest")
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(150))]
+    /// No step costs the majority (asserted at each), steps come to rest, and then the voters are the best that can be had.
+    #[test]
+    fn whatever_happens_the_voters_come_to_rest_at_their_best(
+        nodes in proptest::collection::vec((any::<bool>(), 0_u8..5), 1..9),
+        events in proptest::collection::vec(event(), 0..14),
+        all_return: bool,
+    ) {
+        let words: Vec<String> = nodes.iter().zip(1..).map(|((director, zone), id)| word(id, *director, *zone)).collect();
+        let mut world = World::of(&words.iter().map(String::as_str).collect::<Vec<_>>());
+        let mut last = words.len();
+        world.pass(minutes(1));
+        for (event, seconds) in &events {
+            world.happens(event, &mut last);
+            world.pass(Duration::from_secs(*seconds));
+        }
+        if all_return {
+            world.alive.extend(world.nodes.values().map(|node| node.id).collect::<Vec<_>>());
+        }
+        // Longer than anybody's probation.
+        world.pass_by(minutes(45), 2 * LONG_TICK);
+        let changes = world.changes.len();
+        world.pass_by(minutes(30), 2 * LONG_TICK);
+        prop_assert_eq!(world.changes.len(), changes, "no rest: {:?}", world.changes);
+        prop_assert!(changes <= 12 * (nodes.len() + events.len()));
+        if world.leader.is_none() {
+            return Ok(());
+        }
+        let all_alive = world.nodes.values().all(|node| world.alive.contains(&node.id));
+        if all_return || all_alive {
+            let voters: Vec<&NodeRecord> = world.voters().iter().map(|id| world.record(id)).collect();
+            prop_assert_eq!(world.worth(&voters), world.best(), "{:?}", world.ids());
+            prop_assert_eq!(world.members.addresses.len(), world.nodes.len());
+        } else if world.voters().iter().all(|id| world.nodes.values().any(|node| node.id == *id)) {
+            let voters: Vec<&NodeRecord> = world.voters().iter().map(|id| world.record(id)).collect();
+            // With some dead, at least nobody dead votes while a living member could.
+            let dead_votes = voters.iter().any(|node| !world.alive.contains(&node.id));
+            let (idle, zoned) = (
+                world.nodes.values().filter(|node| world.alive.contains(&node.id) && !world.voters().contains(&node.id)).count(),
+                world.nodes.values().any(|node| node.zone.is_some()),
+            );
+            prop_assert!(zoned || !dead_votes || idle == 0, "{:?} {:?}", world.ids(), world.alive);
+        }
+    }
+}
