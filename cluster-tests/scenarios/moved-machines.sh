@@ -1,6 +1,6 @@
 #!/bin/bash
 # A clone does not displace its original, also one that starts while the original is off; all nodes are renumbered at once, and two swap their addresses.
-# lab: --cluster none --timeout 600
+# lab: --cluster none --timeout 600 -- clones and renumbered nodes retry every few seconds
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/lifecycle.sh"
 

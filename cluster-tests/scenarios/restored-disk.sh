@@ -1,6 +1,6 @@
 #!/bin/bash
 # Nodes that are put back to an earlier disk image catch up: the only voter of two, its follower, a voter of three, and one that was the only voter back then.
-# lab: --cluster none --timeout 600
+# lab: --cluster none --timeout 600 -- six restores, and a cluster without servers is slow to form
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/lifecycle.sh"
 

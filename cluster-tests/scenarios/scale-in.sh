@@ -1,6 +1,6 @@
 #!/bin/bash
 # Two directors keep the quorum when all real servers end at once; `node remove` takes several, and `remove_servers_after` removes the rest.
-# lab: --gate
+# lab: -- waits for the policy's minute
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/lifecycle.sh"
 

@@ -251,7 +251,7 @@ impl LifecycleAdmin for Agent {
         if !member.state().is_director(&self.config.node) {
             return Err(AdminError::Refused("only directors have the cluster's keys: run this on a director".to_owned()));
         }
-        recovery_task::backup(&member, &self.config).await
+        recovery_task::backup(member.raft(), &self.config).await
     }
 
     async fn recover(&self, backup: Option<Backup>) -> Result<RecoverAnswer, AdminError> {

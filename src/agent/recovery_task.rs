@@ -1,6 +1,6 @@
 //! `backup` and `recover`, as the worker carries them out.
 
-use super::{member::Member, refusals::wrong};
+use super::refusals::wrong;
 use crate::{
     api::{AdminError, BackupAnswer, RecoverAnswer},
     base::errors::with_sources,
@@ -18,8 +18,8 @@ fn internal(error: &dyn std::error::Error) -> AdminError {
 }
 
 /// Backs up this director's replica. It needs no quorum, since that is when a backup matters most.
-pub async fn backup(member: &Member, config: &AgentConfig) -> Result<BackupAnswer, AdminError> {
-    let applied = member.raft().applied().borrow().clone();
+pub async fn backup(raft: &RaftNode, config: &AgentConfig) -> Result<BackupAnswer, AdminError> {
+    let applied = raft.applied().borrow().clone();
     let state = applied.state.clone();
     let mut authorities = Vec::new();
     for (fingerprint, certificate) in &state.security.authorities.trusted {
@@ -33,7 +33,7 @@ pub async fn backup(member: &Member, config: &AgentConfig) -> Result<BackupAnswe
     let (me, now) = (config.node.clone(), BootClock.unix_now().as_secs());
     let encoded = spawn_blocking(move || Backup::encode(&applied, &authorities, &me, now)).await;
     let bytes = encoded.map_err(|error| internal(&error))?.map_err(|error| internal(&error))?;
-    Ok(BackupAnswer::new(&bytes, member.has_quorum()))
+    Ok(BackupAnswer::new(&bytes, raft.view().borrow().quorum))
 }
 
 /// Checks a recovery on a running member.

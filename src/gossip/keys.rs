@@ -238,17 +238,9 @@ mod tests {
     use proptest::prelude::*;
 
     fn facts() -> Facts {
-        Facts {
-            roles: Roles::new([Role::Director, Role::RealServer]).unwrap(),
-            addr: "192.0.2.1:7400".parse().unwrap(),
-            version: "0.1.0".to_owned(),
-            holds: crate::gossip::KeyInventory::default(),
-            withdrawn: false,
-            lacks_scripts: false,
-            build: Default::default(),
-            replica: Default::default(),
-            kernel: vec!["ip_vs 1.2.1".to_owned()],
-        }
+        let roles = Roles::new([Role::Director, Role::RealServer]).unwrap();
+        let json = serde_json::json!({ "roles": roles, "addr": "192.0.2.1:7400", "version": "0.1.0", "kernel": ["ip_vs 1.2.1"] });
+        serde_json::from_value(json).unwrap()
     }
 
     prop_compose! {

@@ -112,7 +112,7 @@ impl AddressUpdate {
         let differs = |record: &NodeRecord| record.zone != config.zone || record.addr != config.address;
         let (mut lines, mut failures) = (Repeats::default(), 0_u32);
         loop {
-            if !self.record().as_ref().is_some_and(differs) {
+            if self.record().is_none_or(|record| !differs(&record)) {
                 failures = 0;
                 if let Err(error) = remember_address(config) {
                     tracing::warn!(error = with_sources(&error), "cannot note this node's address");

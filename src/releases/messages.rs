@@ -74,7 +74,8 @@ pub fn kinds() -> Vec<Kind> {
     kinds.extend(topic::<verify::Question>("machine"));
     kinds.extend(topic::<MoveVip>("switchover"));
     kinds.extend(topic::<ZeroCounters>("zero-counters"));
-    kinds.extend(topic::<FetchState>("state"));
+    // Its response holds a snapshot with its metadata, whose bytes the Raft kinds cover.
+    kinds.push(generated::<FetchState>("state-request"));
     kinds.extend(topic::<Locate>("locate"));
     kinds.extend(raft::kinds());
     kinds.extend(gossip::kinds());

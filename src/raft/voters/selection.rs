@@ -158,7 +158,7 @@ pub fn next_move(voters: &[&VoterCandidate<'_>], others: &[&VoterCandidate<'_>],
     } else {
         even_moves(voters, &candidates, least, policy)
     };
-    let reachable = moves.into_iter().filter(|plan| plan.is_reachable(voters));
+    let reachable = moves.into_iter().filter(|plan| plan.is_reachable(voters, policy));
     reachable.max_by_key(|plan| (plan.set.clone(), plan.manner())).map(|plan| plan.to_move())
 }
 
@@ -230,8 +230,9 @@ impl<'p, 'a> PlannedMove<'p, 'a> {
         (silent, spares_me, out, Reverse(into))
     }
 
-    /// Each set on the way can decide.
-    fn is_reachable(&self, voters: &[&'p VoterCandidate<'a>]) -> bool {
+    /// Each set on the way can decide, and can do without real servers if the present one can.
+    fn is_reachable(&self, voters: &[&'p VoterCandidate<'a>], policy: Policy) -> bool {
+        let was_safe = policy.servers_needed(voters) == 0;
         let (mut out, mut into) = (self.out.as_slice(), self.into.as_slice());
         let mut set = voters.to_vec();
         while let Some(step) = self.part(out, into).first(set.len()) {
@@ -243,7 +244,7 @@ impl<'p, 'a> PlannedMove<'p, 'a> {
                 VoterChange::Add(_) => into = &into[1..],
                 VoterChange::Remove(_) => out = &out[1..],
             }
-            if !decides(&set) {
+            if !decides(&set) || (was_safe && policy.servers_needed(&set) > 0) {
                 return false;
             }
         }

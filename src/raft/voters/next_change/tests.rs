@@ -295,8 +295,9 @@ fn voters_are_spread_over_zones() {
     assert_eq!(step(&Case { nodes: "d1@a d2@b r3@a r4@c", voters: &[&[1, 2]], learners: &[3, 4], ..three }), promote(4));
     assert_eq!(step(&Case { voters: &[&[1, 2, 3]], learners: &[4], ..three }), demote(3), "nor to keep them");
     assert_eq!(step(&Case { voters: &[&[1, 2, 3, 4]], learners: &[], ..three }), demote(3));
-    let spread = Case { nodes: "d1@a r2@b r3@c d4@a d5@a", voters: &[&[1, 2, 3]], learners: &[4, 5], ..CALM };
+    let spread = Case { nodes: "d1@a r2@b r3@c r4@a r5@a", voters: &[&[1, 2, 3]], learners: &[4, 5], ..CALM };
     assert_eq!(step(&spread), None, "five would hang on zone a");
+    assert_eq!(step(&Case { nodes: "d1@a r2@b r3@c d4@a d5@a", ..spread }), promote(4), "the directors' majority goes first");
     assert_eq!(step(&Case { nodes: "d1@a r2@b r3@c d4@a d5@b", ..spread }), promote(4), "so would they not");
     let loose = Case { nodes: "d1 r2 r3 d4 d5", ..spread };
     assert_eq!(step(&loose), promote(4), "a node without a zone is one of its own");
