@@ -19,7 +19,7 @@ use std::{sync::Arc, time::Duration};
 use tokio::{
     sync::{mpsc, watch},
     task::spawn_blocking,
-    time::sleep,
+    time::{Instant, sleep},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -29,15 +29,18 @@ const TICK: Duration = Duration::from_secs(1);
 const BUSY_TICKS: u32 = 10;
 /// Between two rounds in which a sole voter asks the other directors.
 const POLL: Duration = Duration::from_secs(3);
-/// Their time to answer. At its start, a sole voter takes no VIP before that.
+/// Their time to answer. At its start, a director that hears no leader takes no VIP before that.
 const POLL_DEADLINE: Duration = Duration::from_secs(1);
+
+/// Between two calls of a starting director to one that is ahead of it.
+const CATCH_UP_POLL: Duration = Duration::from_millis(100);
 
 /// What the fan-out needs to know of this node's replica.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Replica {
     /// What is gossiped.
     pub facts: ReplicaFacts,
-    /// The node may act on it: it is no sole voter, or has asked the other directors once.
+    /// The node may act on it: since its start, it has heard a leader or asked the other directors.
     pub checked: bool,
     /// Other members say that this node was removed, which its replica does not show.
     pub removed: bool,
@@ -154,6 +157,13 @@ impl ReplicaWatch {
         let mut baseline: Option<Arc<ClusterState>> = None;
         // Here and below, a Raft that has ended is reported elsewhere.
         let _ = view.wait_for(|view| view.loaded).await;
+        if !view.borrow().voters.iter().eq([&me]) {
+            // Cancel-safe, both: a leader is bringing this node up to date by then.
+            tokio::select! {
+                () = self.wait_while_outdated() => {}
+                _ = view.wait_for(|view| view.quorum) => {}
+            }
+        }
         loop {
             if !view.borrow().voters.iter().eq([&me]) {
                 self.update(|replica| replica.checked = true);
@@ -161,9 +171,10 @@ impl ReplicaWatch {
                 let _ = view.wait_for(|view| view.voters.iter().eq([&me])).await;
             }
             let state = self.raft.state().borrow().clone();
-            let newer = self.newest_replica(&state).await.filter(|newer| newer.revision >= state.revision);
+            let newer = self.newest_replica(&state).await.filter(|newer| newer.is_recovered || newer.revision >= state.revision);
             // An administrator's changes since this start count more, also if a lost entry had the same id.
-            if let Some(newer) = newer.filter(|_| baseline.as_ref().is_none_or(|then| has_same_settings(then, &state))) {
+            let is_unchanged = baseline.as_ref().is_none_or(|then| has_same_settings(then, &state));
+            if let Some(newer) = newer.filter(|newer| newer.is_recovered || is_unchanged) {
                 match self.raft.fetch_state(newer.id, newer.addr).await {
                     Ok(theirs) => {
                         let (own_revision, revision) = (state.revision, theirs.state.revision);
@@ -181,6 +192,21 @@ impl ReplicaWatch {
         }
     }
 
+    /// Keeps a starting director from taking a VIP while another one is ahead. Lost voters that come
+    /// back together after a recovery would otherwise grant each other a lease at once.
+    async fn wait_while_outdated(&self) {
+        let until = Instant::now() + POLL;
+        loop {
+            let state = self.raft.state().borrow().clone();
+            let newer = if state.is_director(self.raft.name()) { self.newest_replica(&state).await } else { None };
+            // Without a leader a lag may last, and then `standing` decides.
+            if newer.is_none_or(|newer| !newer.is_recovered && Instant::now() >= until) {
+                return;
+            }
+            sleep(CATCH_UP_POLL).await;
+        }
+    }
+
     /// Only directors are believed: they have the CA's key, and could take the cluster over anyway.
     async fn newest_replica(&self, state: &ClusterState) -> Option<NewerReplica> {
         let (me, directory) = (self.raft.id(), self.raft.directory());
@@ -195,7 +221,7 @@ impl ReplicaWatch {
             }
             answer.ok().flatten()
         });
-        join_all(calls).await.into_iter().flatten().max_by_key(|newer| newer.revision)
+        join_all(calls).await.into_iter().flatten().max_by_key(|newer| (newer.is_recovered, newer.revision))
     }
 }
 

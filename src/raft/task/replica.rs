@@ -12,7 +12,7 @@ use crate::{
             store_error::StoreError,
         },
         message::{FetchState, RaftRequest, StateAnswer},
-        replacement::Replacement,
+        replacement::{RECOVERY_TERMS, Replacement},
         types::LogId,
         vouching::directs,
     },
@@ -34,6 +34,8 @@ pub struct NewerReplica {
     pub addr: SocketAddr,
     /// The revision of its rules.
     pub revision: u64,
+    /// The cluster was recovered after this node's last entry.
+    pub is_recovered: bool,
 }
 
 /// Another member's applied state.
@@ -97,7 +99,9 @@ impl RaftNode {
         let (answer, certificate) = self.peers().call_at(id, addr, &request, within).await?;
         let is_director = self.directory().status(&certificate, answer.node).is_ok_and(|status| directs(&status, &certificate));
         let is_ahead = !answer.lacks_entry && answer.applied.is_some_and(|applied| !self.log().has(&applied));
-        Ok((is_director && is_ahead).then_some(NewerReplica { id: answer.node, addr, revision: answer.revision }))
+        let own_term = self.log().vote().map_or(0, |vote| vote.leader_id.term);
+        let is_recovered = answer.term >= own_term.saturating_add(RECOVERY_TERMS);
+        Ok((is_director && is_ahead).then_some(NewerReplica { id: answer.node, addr, revision: answer.revision, is_recovered }))
     }
 
     /// Fetches a member's applied state.
