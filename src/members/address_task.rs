@@ -100,8 +100,11 @@ impl AddressUpdate {
                 // Usually an election ends first.
                 sleep(RETRY).await;
             }
-            if (has_moved || !view.borrow().quorum) && locator.round(&self.config, &self.raft, has_moved).await && !has_moved {
-                self.displaced.notify_one();
+            if has_moved || !view.borrow().quorum {
+                let displaced = locator.round(&self.config, &self.raft, has_moved).await;
+                if displaced && !has_moved {
+                    self.displaced.notify_one();
+                }
             }
             sleep(LOCATE_EVERY).await;
         }
