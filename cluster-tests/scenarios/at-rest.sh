@@ -16,7 +16,7 @@ join_all() {
   done
 }
 join() { on "$1" lvs-agent join 10.0.0.11 --token "$2" >"$SCRATCH/join.$1" 2>&1; }
-settled() { [ "$(status d1 '[([.nodes[] | select(.reachable)] | length), (.cluster.voters | length)] | @csv')" = "$1,5" ]; }
+settled() { [ "$(status d1 '[([.nodes[] | select(.reachable)] | length), (.cluster.voters | length)] | @csv')" = "$1,3" ]; }
 
 # has_keepalived NAME LINE…: keepalived on the client, with one VRRP instance that holds an address; the lines say how often it announces that.
 # Its checkers want IPVS: where this kernel has none, there is only the VRRP process and the one that looks after it.
@@ -124,7 +124,7 @@ join_all "$(token d1 --roles real-server --uses 4)" r1 r2 r3 r4
 printf '%s\n' '[[vip]]' 'name = "web"' "addresses = [\"$VIP\"]" 'interface = "eth0"' >"$SCRATCH/vip.toml"
 on d1 lvs-agent apply "$SCRATCH/vip.toml" || give_up "the VIP is not applied"
 expect "the VIP is held" wait_until 10 held
-expect "all six are heard and five vote" wait_until 60 settled 6
+expect "all six are heard and three vote" wait_until 60 settled 6
 has_keepalived keepalived_1s '  advert_int 1'
 # What a joining leaves to do is done within a few seconds. Every minute a worker lets go of what it has of its program and does not run.
 sleep 62
@@ -140,7 +140,7 @@ end_keepalived keepalived_1s
 many=$(seq -f 'r%.0f' 5 28)
 # shellcheck disable=SC2086
 join_all "$(token d1 --roles real-server --uses 24)" $many
-expect "all thirty are heard and five vote" wait_until 90 settled 30
+expect "all thirty are heard and three vote" wait_until 90 settled 30
 has_keepalived keepalived_50ms '  version 3' '  advert_int 0.05'
 sleep 4
 # shellcheck disable=SC2086

@@ -32,8 +32,8 @@ figure all_in_ms $((now - begun))
 figure leader_cpu_ms_while_joining $(($(cpu_ms "$leader") - cpu))
 figure leader_bytes_while_joining $(($(sent_bytes) - bytes))
 
-five() { [ "$(status d1 '.cluster.voters | length')" = 5 ]; }
-expect "five nodes vote" wait_until 120 five
+three() { [ "$(status d1 '.cluster.voters | length')" = 3 ]; }
+expect "three nodes vote" wait_until 120 three
 other=$(worker r9)
 cpu=$(cpu_ms "$leader") cpu_r9=$(cpu_ms "$other") bytes=$(sent_bytes)
 now_ms begun

@@ -175,7 +175,9 @@ undisturbed() {
   expect_eq holders_max "$(value holders_max "$LINE")" 1
 }
 # five_voters: beside two directors only three nodes vote. With r1 as a witness too, d1, d2 and r1 to r3 do.
+VOTER_COUNT=3
 five_voters() {
+  VOTER_COUNT=5
   on r1 sed -i 's/^roles = .*/roles = ["real-server", "witness"]/' /etc/lvs-agent/agent.toml
   on d1 lvs-agent node rename-roles r1 --roles real-server,witness >/dev/null && on r1 lvs-agent restart --force >/dev/null 2>&1
   wait_until 60 eval '[ "$(status d1 "[(.cluster.voters | length), (.nodes[] | select(.name == \"r1\") | .reachable)] | @csv")" = 5,true ]' ||

@@ -1,7 +1,7 @@
 //! What each compatibility level added to the encoded types, and serde adapters that honour it.
 //!
 //! bincode writes fields by position, so an older build cannot skip a field that it does not know.
-//! The adapters look each field and variant up in [`ADDITIONS`]:
+//! The adapters look each field and variant up in `ADDITIONS`:
 //!
 //! | | below its level | from its level on |
 //! |---|---|---|

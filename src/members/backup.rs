@@ -92,7 +92,7 @@ impl Backup {
     /// Checks and reads a backup.
     ///
     /// # Errors
-    /// See [`BackupError`].
+    /// The bytes are no backup, do not match their checksum, or need a newer build.
     pub fn decode(bytes: &[u8]) -> Result<Self, BackupError> {
         let rest = bytes.strip_prefix(MAGIC).ok_or(BackupError::NotABackup)?;
         let rest = match rest.strip_prefix(FORMAT) {

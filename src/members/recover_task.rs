@@ -30,7 +30,7 @@ const PROBE_DEADLINE: Duration = Duration::from_secs(3);
 /// Why a cluster was not recovered.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoverError {
-    /// See [`RecoveryRefusal`].
+    /// The state does not allow a recovery on this node.
     #[error(transparent)]
     Refused(#[from] RecoveryRefusal),
     /// The cluster has not lost all its directors.

@@ -1,5 +1,6 @@
 //! The checks of messages and of the JSON comparison. The modules below check the other fixtures.
 
+mod backups;
 mod interface;
 mod layout;
 mod migration;

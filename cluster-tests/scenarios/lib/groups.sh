@@ -25,7 +25,6 @@ directors_form() {
   token=$(token d1 --uses 4 --roles director,real-server)
   for host in d2 r1 r2 r3; do on $host lvs-agent join 10.0.0.11 --token "$token" >"$SCRATCH/join" 2>&1 || { cat "$SCRATCH/join" && give_up "$host does not join"; }; done
   there_are 1
-  five_voters
   POLL=0.25 wait_until 60 five_vote || give_up "not all five vote"
 }
 five_vote() { [ "$(status d2 '[([.nodes[] | select(.reachable)] | length), (.cluster.voters | length), .cluster.quorum] | @csv')" = '5,5,true' ]; }

@@ -65,7 +65,7 @@ outage_of() {
 }
 
 # The whole cluster of d1, d2, r1, r2, r3 is in order, as HOST sees it, and as both directors do.
-sees_all() { [ "$(status "$1" '[([.nodes[] | select(.reachable)] | length), (.cluster.voters | length), .cluster.quorum] | @csv')" = '5,5,true' ]; }
+sees_all() { [ "$(status "$1" '[([.nodes[] | select(.reachable)] | length), (.cluster.voters | length), .cluster.quorum] | @csv')" = "5,$VOTER_COUNT,true" ]; }
 whole() { serves && both sees_all; }
 be_whole() { POLL=0.25 wait_until 30 whole || give_up "the cluster is not in order after 30 s"; }
 # restart HOST: its agent, and it is back: the others may not have noticed that it was away.

@@ -135,9 +135,9 @@ pub struct LogWriter {
     pub committed_due: Option<Instant>,
     /// The disk's recent speed.
     pub slow_disk: SlowDisk,
-    /// See [`SlowDisk::latency`].
+    /// The median commit time, while the disk is slow.
     pub slow_commits: watch::Sender<Option<Duration>>,
-    /// See [`SlowDisk::needs_recheck`].
+    /// When to write again, to measure the disk or to release a reserved vote.
     pub recheck_due: Option<Instant>,
 }
 

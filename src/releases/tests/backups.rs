@@ -1,0 +1,23 @@
+//! Backup files that earlier builds wrote open with their whole content.
+
+use crate::{
+    members::Backup,
+    releases::fixtures::{list, read},
+};
+use std::path::Path;
+
+#[test]
+fn recorded_backups_open_whole() {
+    let files = list(&Path::new(env!("CARGO_MANIFEST_DIR")).join("cluster-tests/backups"));
+    assert!(!files.is_empty(), "the fixtures are missing");
+    for file in files {
+        let Backup { made_by, state, authorities, .. } =
+            Backup::decode(&read(&file)).unwrap_or_else(|error| panic!("{} {error}", file.display()));
+        let nodes: Vec<String> = state.nodes.keys().map(ToString::to_string).collect();
+        assert_eq!(made_by.to_string(), "d1");
+        assert_eq!(nodes, ["d1", "d2", "r1", "r2", "r3"]);
+        assert_eq!((state.rules.services.len(), state.maintenance.len()), (1, 2), "{}", file.display());
+        assert_eq!((state.security.identities.len(), authorities.len()), (1, 1), "{}", file.display());
+        assert!(!state.security.tokens.is_empty(), "{}", file.display());
+    }
+}
