@@ -110,7 +110,7 @@ build_for() {
 unit_test_binary() {
   install_missing jq:jq
   static_cargo dev test -q --workspace --lib --no-run --message-format=json-render-diagnostics |
-    jq -er 'select(.reason == "compiler-artifact" and .executable != null and .target.name == "lvs_agent") | .executable'
+    jq -r 'select(.reason == "compiler-artifact" and .executable != null and .target.name == "lvs_agent") | .executable' | grep .
 }
 
 # Copies the package's maintainer scripts, filling in what the program reports about itself.

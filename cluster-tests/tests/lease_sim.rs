@@ -24,7 +24,9 @@ fn never_two_holders_and_always_one_again() {
     let mut failures = Vec::new();
     for seed in first..first + seeds {
         // Every other seed keeps its membership, and every other of those has a kernel that refuses nothing.
-        let options = Options { changes: seed % 2 == 0, kernel_failures: seed % 4 > 1, ..Options::default() };
+        // Every fifth has no lying voter, and so may shrink to two voters.
+        let options =
+            Options { changes: seed % 2 == 0, kernel_failures: seed % 4 > 1, lying_voter: seed % 5 != 0, ..Options::default() };
         match run_seed(seed, options) {
             Ok(findings) => all.push(findings),
             Err(failure) => failures.push(format!("LVS_SIM_SEED={seed}: {failure:?}")),

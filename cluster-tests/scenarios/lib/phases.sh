@@ -10,12 +10,12 @@ sleep_ms() { sleep "$(printf '%d.%03d' $(($1 / 1000)) $(($1 % 1000)))"; }
 
 # phase N PERIOD_MS: sleeps for a part of the period, another one for each N, so that TIMES of them are spread evenly over the whole period.
 phase() { sleep_ms $(((2 * (($1 - 1) % TIMES) + 1) * $2 / (2 * TIMES))); }
-# beat DIRECTOR: waits until it renews its lease, or advertises itself where keepalived does that, so that a phase counts from there. The lease is asked of r3,
-# too, which is never a director.
+# beat DIRECTOR: waits until it renews its lease, or advertises itself where keepalived does that, so that a phase counts from there. Renewals go to
+# every voter, and at least one real server is a voter.
 BEAT=lease
 beat() {
   local what
-  what="udp port 7401 and src host $(address "$1") and dst host $(address r3)"
+  what="udp port 7401 and src host $(address "$1") and (dst host $(address r1) or dst host $(address r2) or dst host $(address r3))"
   [ $BEAT = lease ] || what="ip proto 112 and src host $(address "$1")"
   timeout 10 tcpdump --immediate-mode -n -c 1 -i "$1-0" "$what" >"$SCRATCH/beat" 2>&1 || give_up "$1 does nothing of the kind '$what': $(cat "$SCRATCH/beat")"
 }

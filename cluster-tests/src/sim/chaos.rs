@@ -11,6 +11,8 @@ use std::{collections::BTreeSet, time::Duration};
 /// How many voters a membership has at least and at most. Two directors vote alone while they
 /// replace the real server beside them.
 const VOTERS: std::ops::RangeInclusive<usize> = 2..=5;
+/// It takes three voters to outvote one that lies: one of two can keep a candidate from any lease.
+const VOTERS_WITH_A_LIAR: usize = 3;
 
 impl World {
     /// One thing goes wrong, or is put right.
@@ -225,9 +227,10 @@ impl World {
     fn wanted_voters(&mut self, leader: usize) -> BTreeSet<NodeId> {
         let mut wanted = self.log.effective(leader).voters.last().cloned().unwrap_or_default();
         let flips = if self.options.log.one_at_a_time { 1 } else { self.dice.between(1, 3) };
+        let fewest = if self.liar.is_some() { VOTERS_WITH_A_LIAR } else { *VOTERS.start() };
         for _ in 0..flips {
             let node = NodeId(self.any_node() as u64);
-            if wanted.contains(&node) && wanted.len() > *VOTERS.start() {
+            if wanted.contains(&node) && wanted.len() > fewest {
                 wanted.remove(&node);
             } else if wanted.len() < *VOTERS.end() {
                 wanted.insert(node);

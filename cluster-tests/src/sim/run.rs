@@ -165,23 +165,44 @@ fn heal(world: &mut World) {
     }
 }
 
-fn settle_raft(world: &mut World) {
+/// Elects a leader and brings all logs up to date. Returns the leader.
+fn settle_raft(world: &mut World) -> Option<usize> {
     let nodes = world.nodes.len();
     let everyone: Vec<usize> = (0..nodes).filter(|node| world.nodes[*node].has_worker()).collect();
     // A node without the latest log loses the election but passes its term on, so that somebody wins in the end.
     let mut turns = everyone.iter().cycle().take(10 * nodes).copied();
-    let Some(leader) = turns.find(|node| world.election_among(*node, &everyone)) else {
-        return;
-    };
+    let leader = turns.find(|node| world.election_among(*node, &everyone))?;
+    complete_change(world, leader);
+    Some(leader)
+}
+
+/// Completes the membership change that is under way, if any, and replicates the log.
+fn complete_change(world: &mut World, leader: usize) {
     for _ in 0..3 {
         let joint = world.log.effective(leader).voters;
         if let [_, target] = &joint[..] {
             world.propose(leader, target);
         }
-        for follower in 0..nodes {
+        for follower in 0..world.nodes.len() {
             world.replicate(leader, follower, world.log.len(leader));
         }
     }
+}
+
+/// Two voters have no majority after a crash, so a healthy cluster adds a third, as the agent does.
+fn add_third_voter(world: &mut World) {
+    let Some(mut voters) = world.log.effective(0).voters.last().cloned().filter(|voters| voters.len() < 3) else { return };
+    let Some(leader) = settle_raft(world) else { return };
+    let third = (0..world.nodes.len() as u64).map(NodeId).find(|node| !voters.contains(node));
+    voters.extend(third);
+    // The leader has to wait between two changes.
+    for _ in 0..20 {
+        if world.propose(leader, &voters) {
+            break;
+        }
+        world.run_until(world.now + TTL);
+    }
+    complete_change(world, leader);
 }
 
 /// Waits until every address is held by a node other than `not_on`; says how long that took.
@@ -199,6 +220,7 @@ fn all_held(world: &mut World, not_on: Option<usize>, ttls: u64, what: &'static 
 }
 
 fn measure_takeover(world: &mut World) -> Result<Option<Nanos>, Failure> {
+    add_third_voter(world);
     let Some(holder) = settled_holder(world)? else { return Ok(None) };
     // With one of three voters dead, nobody is granted anything without the one that lies.
     world.liar = None;
