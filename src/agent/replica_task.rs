@@ -35,10 +35,10 @@ const POLL_DEADLINE: Duration = Duration::from_secs(1);
 /// Between two calls of a starting director to one that is ahead of it.
 const CATCH_UP_POLL: Duration = Duration::from_millis(100);
 
-/// What the fan-out needs to know of this node's replica.
+/// The status of this node's replica, as input to the fan-out.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Replica {
-    /// What is gossiped.
+    /// The part that is published by gossip.
     pub facts: ReplicaFacts,
     /// The node may act on it: since its start, it has heard a leader or asked the other directors.
     pub checked: bool,
@@ -50,9 +50,9 @@ pub struct Replica {
 pub struct ReplicaWatch {
     /// This node's Raft.
     pub raft: RaftNode,
-    /// What the others report.
+    /// The other nodes' reports.
     pub view: watch::Receiver<Arc<ClusterView>>,
-    /// What this node reports.
+    /// Publishes this node's replica status.
     pub replica: watch::Sender<Replica>,
     /// The worker stops its Raft, installs this log and ends.
     pub replace: mpsc::Sender<Replacement>,

@@ -11,7 +11,7 @@ const DIFFERS: Duration = Duration::from_secs(4);
 /// After this long the node replaces its replica with the leader's.
 const RESYNC: Duration = Duration::from_secs(8);
 
-/// What is known at one moment.
+/// The inputs of one evaluation.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Comparison {
     /// The last entry that this node has applied.

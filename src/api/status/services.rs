@@ -25,7 +25,7 @@ pub struct ServiceStatus {
     pub name: ServiceName,
     /// The VIP group it is served on.
     pub vip: VipName,
-    /// Which packets are for it: `tcp port 80`, `tcp ports 80,443`, `mark 8`.
+    /// The traffic that the service matches: `tcp port 80`, `tcp ports 80,443`, `mark 8`.
     pub listens: String,
     /// Transport protocol. `None` for a firewall-mark service, and from agents that omit it.
     #[serde(default)]
@@ -69,7 +69,7 @@ pub enum VerdictStatus {
     Unchecked,
 }
 
-/// What one observer has found of a server.
+/// One observer's health check result for a server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ObservationStatus {
@@ -105,24 +105,25 @@ pub struct ServerStatus {
     pub own_check: Option<String>,
     /// Whether it gets new connections.
     pub state: Pool,
-    /// What the cluster says.
+    /// The cluster's verdict.
     pub verdict: VerdictStatus,
     /// For how long the cluster has said that; `None`: that is not known.
     #[serde(default)]
     pub verdict_age_ms: Option<u64>,
     /// Why `state` and `verdict` are what they are, in one line.
     pub why: String,
-    /// It has changed too often: for so long a majority must find it up without a break before it is taken in again. `None`: it is not held back.
+    /// Set while the server is flapping: how long a majority must find it continuously up
+    /// before it returns to service.
     #[serde(default)]
     pub steady_ms: Option<u64>,
     /// Its agent says that it has the VIP on `lo`.
     pub in_place: bool,
     /// No agent is expected on it.
     pub agentless: bool,
-    /// What administrators say of it (`drain`, `disable`, `weight`); `None`: nothing.
+    /// Administrative overrides (`drain`, `disable`, `weight`), if any.
     #[serde(default)]
     pub maintenance: Option<MaintenanceStatus>,
-    /// It came back a short while ago, and the answering director gives it so many hundredths of its weight for now (`slow_start`).
+    /// During `slow_start`: the percentage of its weight that the responding director applies.
     #[serde(default)]
     pub slow_start: Option<u8>,
     /// The answering node's own observation, where it forwards to the server.
@@ -134,7 +135,7 @@ pub struct ServerStatus {
 /// A director's own observation of a server.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct LocalView {
-    /// What it sees.
+    /// The observer's result.
     pub state: ObservationStatus,
     /// Its last probe's result.
     pub reason: String,
@@ -149,7 +150,8 @@ pub struct VoteStatus {
     pub state: ObservationStatus,
     /// Its last probe's result.
     pub reason: String,
-    /// For how long it has had this observation; `None` before its first one, and where a large cluster's gossip says only that the server is up.
+    /// The age of this observation. `None` before the first one, and in large clusters whose
+    /// gossip reports only that the server is up.
     pub age_ms: Option<u64>,
     /// It is alive, so its vote counts.
     pub fresh: bool,
@@ -169,7 +171,7 @@ impl ServerStatus {
 }
 
 impl VoteStatus {
-    /// Whose vote it is, for people.
+    /// The source of the vote, for display.
     pub fn voter(&self) -> String {
         if self.own { format!("{} itself", self.observer) } else { self.observer.to_string() }
     }

@@ -20,7 +20,8 @@ pub struct ConfigureArgs {
     /// The interface to take the address from; on a director also what the interface of its VIPs is called.
     #[arg(long, value_name = "NAME", value_parser = interface)]
     pub interface: Option<String>,
-    /// This node's name in the cluster [default: a member's present name, else the host name up to its first dot].
+    /// This node's name in the cluster [default: a member's present name, else the host name
+    /// up to its first dot].
     #[arg(long, value_name = "NAME")]
     pub node: Option<NodeName>,
     /// What fails together with this node: a rack, a room, a power feed.
