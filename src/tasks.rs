@@ -2,6 +2,10 @@
 //!
 //! Besides, what many tasks do: have another thread work, see what work costs, wait for a time that there may not be, and send news on a watch.
 
+mod condition_board;
+
+pub use condition_board::{ConditionBoard, LocalConditions};
+
 use crate::clock::thread_cpu_us;
 use futures_util::FutureExt;
 use std::{

@@ -8,36 +8,31 @@ mod interfaces;
 mod numbering_task;
 mod orders;
 mod readiness_task;
+mod sources;
 mod word;
 
 pub use interfaces::interface_problems;
+pub use sources::Sources;
 
 use interfaces::{below_virtual_macs, interfaces};
 
 use super::{
-    assigned::Assigned,
-    fitness::OwnFitness,
-    hearings::{FirstRound, Hearings},
-    leaderless::Leaderless,
-    observers_task::SharedObservers,
-    path_grace::PathGrace,
-    projections,
-    replica_task::Replica,
+    assigned::Assigned, fitness::OwnFitness, hearings::FirstRound, leaderless::Leaderless, observers_task::SharedObservers,
+    path_grace::PathGrace, projections,
 };
 use crate::{
     base::rest::rest,
     clock::{BootClock, BothClocks, Clock},
     config::AgentConfig,
-    gossip::{ClusterView, Facts, KeyInventory, NodeState},
+    gossip::{Facts, NodeState},
     guard::{GuardGone, GuardHandle, protocol::GroupOrder},
-    health::{self, HealthInputs, own_services::OwnWords, own_vote::OwnVote, track::TrackFindings},
+    health::{self, HealthInputs, own_vote::OwnVote, track::TrackFindings},
     members::gossip_seeds,
-    model::{LessFitGroups, NeighbourReport, NodeName, NodeNetwork, Obstacles, Ownership, VipName},
-    raft::RaftView,
-    reconcile::{ReconcileInputs, ReconcileReport, VipsReady},
-    rules::{ClusterState, Target, security::PeerKeys},
+    model::{LessFitGroups, NodeName, Ownership},
+    reconcile::{ReconcileInputs, VipsReady},
+    rules::security::PeerKeys,
     tasks::{send_news, sleep_until_some},
-    verdict::{HeardVerdicts, Numberings, Observation, ToldWeights, Witnesses},
+    verdict::{HeardVerdicts, Numberings, ToldWeights, Witnesses},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -55,44 +50,6 @@ use tokio_util::sync::CancellationToken;
 
 /// How long a director waits for word of some server before it goes by what other directors say: words come within a few rounds of gossip.
 const PATIENCE: Duration = Duration::from_secs(5);
-
-/// What the tasks say.
-pub struct Sources {
-    /// The replicated state.
-    pub state: watch::Receiver<Arc<ClusterState>>,
-    /// Raft of itself.
-    pub raft: watch::Receiver<RaftView>,
-    /// What gossip brings.
-    pub view: watch::Receiver<Arc<ClusterView>>,
-    /// What this node's probes see.
-    pub own: watch::Receiver<Arc<BTreeMap<Target, Observation>>>,
-    /// What it knows of its own services.
-    pub own_services: watch::Receiver<OwnWords>,
-    /// Its probes start late.
-    pub runs_late: watch::Receiver<bool>,
-    /// What this node's guard holds.
-    pub ownership: watch::Receiver<Ownership>,
-    /// What its kernel would not let it take.
-    pub refused: watch::Receiver<Obstacles>,
-    /// Its interfaces and addresses; `None` before they were looked at.
-    pub network: watch::Receiver<Option<NodeNetwork>>,
-    /// Its Ethernet addresses, and whom neighbours take for the holders of VIPs.
-    pub neighbours: watch::Receiver<Arc<NeighbourReport>>,
-    /// What reconciling came to.
-    pub report: watch::Receiver<ReconcileReport>,
-    /// Which of its tracks fail.
-    pub tracks: watch::Receiver<Arc<TrackFindings>>,
-    /// The hearings up to which it knows the connections that other directors had before.
-    pub refilled: watch::Receiver<Hearings>,
-    /// The groups that an administrator has moved away from this director, see [`NodeState::moved_off`].
-    pub moved_off: watch::Receiver<BTreeSet<VipName>>,
-    /// Which keys and certificates this node has.
-    pub holds: watch::Receiver<KeyInventory>,
-    /// Whether its replica of the state is current.
-    pub replica: watch::Receiver<Replica>,
-    /// An administrator has taken this node out of service.
-    pub withdrawn: watch::Receiver<bool>,
-}
 
 /// What the tasks are told.
 pub struct Sinks {
@@ -162,47 +119,6 @@ pub struct Kept {
     is_stale: bool,
 }
 
-/// Which inputs have changed.
-struct News {
-    /// The replicated state.
-    state: bool,
-    /// What gossip brings.
-    view: bool,
-    /// What this node says of itself comes from others than these.
-    word: bool,
-}
-
-impl Sources {
-    fn news(&self, kept: &Option<Kept>) -> News {
-        fn is_new<T>(source: &watch::Receiver<T>) -> bool {
-            source.has_changed().unwrap_or(true)
-        }
-        let Self {
-            state,
-            raft: _,
-            view,
-            own,
-            own_services,
-            runs_late: _,
-            ownership,
-            refused,
-            network,
-            neighbours,
-            report,
-            tracks: _,
-            refilled: _,
-            moved_off,
-            holds,
-            replica,
-            withdrawn,
-        } = self;
-        let (is_first, of_guard) = (kept.is_none(), is_new(ownership) || is_new(refused));
-        let of_others = is_new(network) || is_new(neighbours) || is_new(report) || is_new(holds) || is_new(withdrawn);
-        let word = is_new(own) || is_new(own_services) || is_new(moved_off) || is_new(replica) || of_guard || of_others;
-        News { state: is_first || is_new(state), view: is_first || is_new(view), word: is_first || word }
-    }
-}
-
 /// How often a director looks whether the interfaces of its VIP groups have come or gone.
 const LOOK: Duration = Duration::from_millis(500);
 
@@ -252,6 +168,7 @@ impl FanOut {
                 moved_off,
                 holds,
                 replica,
+                conditions,
                 withdrawn,
             } = &mut self.sources;
             let now = state.borrow().clone();
@@ -299,6 +216,7 @@ impl FanOut {
                 changed = again(moved_off) => changed,
                 changed = again(holds) => changed,
                 changed = again(replica) => changed,
+                changed = again(conditions) => changed,
                 changed = again(withdrawn) => changed,
                 () = sleep_until_some(due) => Ok(()),
             };
@@ -311,7 +229,7 @@ impl FanOut {
     /// Does what the inputs that have changed since the last time concern: the kernel's rules first, since packets go by them.
     async fn pass_on(&mut self) -> Result<(), GuardGone> {
         let me = &self.config.node.clone();
-        let news = self.sources.news(&self.kept);
+        let news = self.sources.news(self.kept.is_none());
         let state = self.sources.state.borrow_and_update().clone();
         let loaded = self.sources.raft.borrow_and_update().loaded && self.sources.replica.borrow().checked;
         let view = self.sources.view.borrow_and_update().clone();

@@ -15,7 +15,7 @@ use crate::{
     raft::RaftNode,
     reconcile::ReconcileReport,
     rules::ClusterState,
-    tasks::blocking,
+    tasks::{ConditionBoard, blocking},
     verify::{Answer, OpenCount, PackedConnections, Question, Subject, examine, examine_tables, io::open_connections},
 };
 use futures_util::{StreamExt, stream};
@@ -61,6 +61,7 @@ pub struct Machine {
     pub events: EventLog,
     pub handed_over: watch::Receiver<HandedOver>,
     pub vips: OwnVips,
+    pub conditions: ConditionBoard,
 }
 
 impl Machine {

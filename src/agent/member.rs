@@ -209,6 +209,7 @@ impl Member {
         let Remarks { problems, notes } = self.seen_by_guard.borrow().clone();
         interfaces.extend(problems);
         interfaces.extend(self.untold.borrow().iter().cloned());
+        interfaces.extend(self.machine.conditions.all().iter().map(ToString::to_string));
         let unmoved = self.unmoved.borrow().clone();
         interfaces.extend(unmoved.iter().map(|(who, why)| format!("{who} {why}; see [[notify]] in agent.toml of this node")));
         // Not borrowed while the status is made: who has news would wait.

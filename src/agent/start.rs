@@ -253,6 +253,7 @@ impl Parts {
             moved_off: wires.vips.moved_off.subscribe(),
             holds: wires.holds.1.clone(),
             replica: wires.replica.1.clone(),
+            conditions: wires.conditions.subscribe(),
         };
         let sinks = Sinks {
             live: self.live.clone(),

@@ -11,6 +11,7 @@ use crate::{
     raft::{MembershipObserver, MembershipObserverError, RaftNode},
     reconcile::{ReconcileInputs, ReconcileReport},
     rules::{Target, security::PeerKeys},
+    tasks::ConditionBoard,
     verdict::{Numberings, Observation},
     vip::LeaseMembership,
 };
@@ -51,6 +52,7 @@ pub struct Wires {
     pub withdrawn: watch::Receiver<bool>,
     pub vips: OwnVips,
     pub events: EventLog,
+    pub conditions: ConditionBoard,
     pub handed_over: Wire<HandedOver>,
     /// Of which receivers of events a person should know.
     pub untold: Wire<Vec<String>>,
@@ -81,6 +83,7 @@ impl Wires {
             moved_off: BTreeSet::new(),
             network: None,
             neighbours: Default::default(),
+            conditions: Vec::new(),
             revision: 0,
             informed: false,
         };
@@ -129,6 +132,7 @@ impl Wires {
                 moved_off: watch::Sender::new(BTreeSet::new()),
             },
             events: EventLog::open(&config.data_dir, raft.cluster_id()),
+            conditions: ConditionBoard::new(config.node.clone()),
             handed_over: watch::channel(HandedOver::new()),
             untold: watch::channel(Vec::new()),
             unmoved: watch::channel(Troubles::new()),
@@ -141,7 +145,7 @@ impl Wires {
         let (view, report) = (self.view.1.clone(), self.report.1.clone());
         let (me, state, withdrawn) = (config.node.clone(), raft.state(), self.withdrawn.clone());
         let (events, handed_over, vips) = (self.events.clone(), self.handed_over.1.clone(), self.vips.clone());
-        Machine { me, state, view, report, withdrawn, events, handed_over, vips }
+        Machine { me, state, view, report, withdrawn, events, handed_over, vips, conditions: self.conditions.clone() }
     }
 }
 

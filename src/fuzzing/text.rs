@@ -148,6 +148,7 @@ fn read_word(bytes: &[u8]) -> Outcome {
         moved_off,
         network,
         neighbours,
+        conditions,
         revision,
         informed,
         is_overgrown: _,
@@ -165,6 +166,7 @@ fn read_word(bytes: &[u8]) -> Outcome {
         moved_off,
         network,
         neighbours,
+        conditions,
         revision,
         informed,
     };
@@ -244,6 +246,7 @@ fn word() -> Vec<u8> {
             answers: BTreeMap::from([(sample::addr(100).ip(), [Mac([2; 6]), Mac([4; 6])].into())]),
             stale: BTreeMap::from([(sample::addr(101).ip(), sample::addr(1).ip())]),
         },
+        conditions: Vec::new(),
         revision: 7,
         informed: true,
     };

@@ -14,11 +14,13 @@
 //! | `lan/INTERFACE` | `MAC NETWORK…` |
 //! | `arp/ADDRESS` | `MAC…`: who answers for a VIP of another node, there when that is not the holder alone |
 //! | `stale/ADDRESS` | `GATEWAY`, there when that gateway looks for a VIP of this node elsewhere |
+//! | `cond/N` | JSON of a condition that the node has found on its own machine |
 //! | `rev` | the rules' revision |
 //! | `informed` | there when a director knows of some server whether it takes traffic |
 //! | `bye` | there when the node is stopping |
 //! | `sig` | `COUNTER SIGNATURE`, see `word.rs`; the last to be written at each change |
 
+mod conditions;
 mod found_up;
 mod neighbours;
 
@@ -59,6 +61,7 @@ pub fn entries(word: &NodeState) -> (BTreeMap<String, String>, Vec<String>) {
     let sysctls = word.network.iter().map(|network| &network.ipvs_sysctls).filter(|names| !names.is_empty());
     all.extend(sysctls.map(|names| ("vs".to_owned(), names.iter().map(String::as_str).collect::<Vec<_>>().join(" "))));
     all.extend(neighbours::entries(&word.neighbours));
+    all.extend(conditions::entries(&word.conditions));
     let too_long: Vec<String> = all.iter().filter(|(_, v)| v.len() > MAX_VALUE_BYTES).map(|(key, _)| key.clone()).collect();
     all.retain(|_, value| value.len() <= MAX_VALUE_BYTES);
     (all, too_long)
@@ -121,6 +124,7 @@ fn read_entry(view: &mut NodeView, key: &str, value: &str) -> Option<()> {
         // After `net`, in the order of keys.
         ["vs"] => view.network.as_mut()?.ipvs_sysctls = value.split(' ').map(str::to_owned).collect(),
         [kind @ ("lan" | "arp" | "stale"), of] => neighbours::read_entry(&mut view.neighbours, kind, of, value)?,
+        ["cond", _] => conditions::read_entry(&mut view.conditions, value)?,
         // A key of a later version.
         _ => return None,
     }
@@ -278,6 +282,7 @@ mod tests {
                 moved_off: moved_off.into_iter().map(|vip| vip.parse().unwrap()).collect(),
                 network: interfaces.map(|interfaces| NodeNetwork { interfaces, ..NodeNetwork::default() }),
                 neighbours: NeighbourReport::default(),
+                conditions: Vec::new(),
                 facts: facts(),
                 observations: observations.into_iter().map(|(on, (i, reason, weight, since_unix_ms, fingerprint))| {
                     (target(on), Observation { seen: seen[i as usize], reason: reason.into(), weight: weight.map(Weight), since_unix_ms, fingerprint })
@@ -300,9 +305,9 @@ mod tests {
         fn a_word_is_heard_as_it_was_said(word in some_word()) {
             let (entries, too_long) = entries(&word);
             prop_assert!(too_long.is_empty());
-            let NodeState { facts, observations, found_up, in_place, holding, obstacles, less_fit, moved_off, network, neighbours, revision, informed } = word;
+            let NodeState { facts, observations, found_up, in_place, holding, obstacles, less_fit, moved_off, network, neighbours, conditions, revision, informed } = word;
             let facts = Some(facts);
-            let view = NodeView { live: true, returns: 0, facts, observations: observations.into(), found_up: found_up.into(), numbering: None, in_place, holding, obstacles, less_fit, moved_off, network, neighbours, revision, informed, is_overgrown: false };
+            let view = NodeView { live: true, returns: 0, facts, observations: observations.into(), found_up: found_up.into(), numbering: None, in_place, holding, obstacles, less_fit, moved_off, network, neighbours, conditions, revision, informed, is_overgrown: false };
             prop_assert_eq!(read_all(&entries), Heard { view, junk: None });
         }
 
@@ -370,6 +375,7 @@ mod tests {
             moved_off: Default::default(),
             network: None,
             neighbours: NeighbourReport::default(),
+            conditions: Vec::new(),
             revision: 3,
             informed: false,
         };

@@ -4,7 +4,7 @@ pub use super::facts::{Facts, KeyInventory};
 use crate::{
     base::shared::Shared,
     clock::BootInstant,
-    model::{Holding, LessFitGroups, NeighbourReport, NodeName, NodeNetwork, Obstacles, VipName},
+    model::{Condition, Holding, LessFitGroups, NeighbourReport, NodeName, NodeNetwork, Obstacles, VipName},
     rules::Target,
     verdict::{FoundUp, Numbering, Observation, ObserverReport, ObserverReports},
 };
@@ -37,6 +37,8 @@ pub struct NodeState {
     pub network: Option<NodeNetwork>,
     /// Its Ethernet addresses, and VIPs whose holder neighbours do not agree on; as much of them as is told.
     pub neighbours: NeighbourReport,
+    /// The problems that it has found on its own machine.
+    pub conditions: Vec<Condition>,
     /// The rules' revision that its kernel has.
     pub revision: u64,
     /// Directors: they know of some server whether it takes traffic, so that their kernel can send it some.
@@ -72,6 +74,8 @@ pub struct NodeView {
     pub network: Option<NodeNetwork>,
     /// See [`NodeState::neighbours`].
     pub neighbours: NeighbourReport,
+    /// See [`NodeState::conditions`].
+    pub conditions: Vec<Condition>,
     /// See [`NodeState::revision`].
     pub revision: u64,
     /// See [`NodeState::informed`].

@@ -2,6 +2,7 @@
 
 pub mod address_set;
 pub mod check;
+pub mod condition;
 pub mod duration;
 pub mod event;
 pub mod fitness;
@@ -32,6 +33,7 @@ pub mod vrrp;
 pub mod vrrp_hmac;
 
 pub use check::{Check, CheckKind, ProbeAddress, ProbeSource, http::StatusRange};
+pub use condition::{Condition, ConditionKey, Problem, Scope, Severity, Subject};
 pub use duration::DurationText;
 pub use event::{Event, EventKind, KindSelector};
 pub use fitness::{Fitness, LessFit, LessFitGroups};

@@ -20,7 +20,7 @@ use crate::{
     clock::unix_ms,
     gossip::{ClusterView, NodeView},
     members::removal_check::RemovalCheck,
-    model::{Fingerprint, Holding, NodeId, NodeName, Roles, ServiceName, VipGroup},
+    model::{Fingerprint, Holding, NodeId, NodeName, Roles, ServiceName, Severity, VipGroup},
     raft::RaftView,
     reconcile::ReconcileReport,
     rules::{ClusterState, Target},
@@ -274,6 +274,8 @@ fn problems(sources: &StatusInput<'_>, status: &Status, empty: &[&ServiceName]) 
     problems.extend(without_quorum(sources.state));
     problems.extend(noted::problems(sources));
     problems.extend(sources.report.error.clone());
+    let posted = sources.view.others(sources.me).flat_map(|(_, node)| &node.conditions);
+    problems.extend(posted.filter(|condition| condition.severity > Severity::Info).map(ToString::to_string));
     if sources.state.directors().next().is_none() {
         problems.push("no node has the role director".to_owned());
     }

@@ -91,6 +91,7 @@ fn rewrite(entries: &Entries) -> Result<Entries, String> {
         moved_off: view.moved_off,
         network: view.network,
         neighbours: view.neighbours,
+        conditions: view.conditions,
         revision: view.revision,
         informed: view.informed,
     };

@@ -1,0 +1,101 @@
+//! The inputs of the fan-out, and which of them have changed.
+
+use crate::{
+    agent::{hearings::Hearings, replica_task::Replica},
+    gossip::{ClusterView, KeyInventory},
+    health::{own_services::OwnWords, track::TrackFindings},
+    model::{NeighbourReport, NodeNetwork, Obstacles, Ownership, VipName},
+    raft::RaftView,
+    reconcile::ReconcileReport,
+    rules::{ClusterState, Target},
+    tasks::LocalConditions,
+    verdict::Observation,
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+use tokio::sync::watch;
+
+/// What the tasks say.
+pub struct Sources {
+    /// The replicated state.
+    pub state: watch::Receiver<Arc<ClusterState>>,
+    /// Raft of itself.
+    pub raft: watch::Receiver<RaftView>,
+    /// What gossip brings.
+    pub view: watch::Receiver<Arc<ClusterView>>,
+    /// What this node's probes see.
+    pub own: watch::Receiver<Arc<BTreeMap<Target, Observation>>>,
+    /// What it knows of its own services.
+    pub own_services: watch::Receiver<OwnWords>,
+    /// Its probes start late.
+    pub runs_late: watch::Receiver<bool>,
+    /// What this node's guard holds.
+    pub ownership: watch::Receiver<Ownership>,
+    /// What its kernel would not let it take.
+    pub refused: watch::Receiver<Obstacles>,
+    /// Its interfaces and addresses; `None` before they were looked at.
+    pub network: watch::Receiver<Option<NodeNetwork>>,
+    /// Its Ethernet addresses, and whom neighbours take for the holders of VIPs.
+    pub neighbours: watch::Receiver<Arc<NeighbourReport>>,
+    /// What reconciling came to.
+    pub report: watch::Receiver<ReconcileReport>,
+    /// Which of its tracks fail.
+    pub tracks: watch::Receiver<Arc<TrackFindings>>,
+    /// The hearings up to which it knows the connections that other directors had before.
+    pub refilled: watch::Receiver<Hearings>,
+    /// The groups that an administrator has moved away from this director, see [`NodeState::moved_off`](crate::gossip::NodeState::moved_off).
+    pub moved_off: watch::Receiver<BTreeSet<VipName>>,
+    /// Which keys and certificates this node has.
+    pub holds: watch::Receiver<KeyInventory>,
+    /// Whether its replica of the state is current.
+    pub replica: watch::Receiver<Replica>,
+    /// The problems that its tasks have found.
+    pub conditions: watch::Receiver<LocalConditions>,
+    /// An administrator has taken this node out of service.
+    pub withdrawn: watch::Receiver<bool>,
+}
+
+/// Which inputs have changed.
+pub(super) struct News {
+    /// The replicated state.
+    pub(super) state: bool,
+    /// What gossip brings.
+    pub(super) view: bool,
+    /// What this node says of itself comes from others than these.
+    pub(super) word: bool,
+}
+
+impl Sources {
+    pub(super) fn news(&self, is_first: bool) -> News {
+        fn is_new<T>(source: &watch::Receiver<T>) -> bool {
+            source.has_changed().unwrap_or(true)
+        }
+        let Self {
+            state,
+            raft: _,
+            view,
+            own,
+            own_services,
+            runs_late: _,
+            ownership,
+            refused,
+            network,
+            neighbours,
+            report,
+            tracks: _,
+            refilled: _,
+            moved_off,
+            holds,
+            replica,
+            conditions,
+            withdrawn,
+        } = self;
+        let of_guard = is_new(ownership) || is_new(refused);
+        let of_others =
+            is_new(network) || is_new(neighbours) || is_new(report) || is_new(holds) || is_new(withdrawn) || is_new(conditions);
+        let word = is_new(own) || is_new(own_services) || is_new(moved_off) || is_new(replica) || of_guard || of_others;
+        News { state: is_first || is_new(state), view: is_first || is_new(view), word: is_first || word }
+    }
+}

@@ -1,0 +1,161 @@
+//! Conditions: the problems and notes that `status`, `health` and events report.
+
+use super::name::{NodeName, ServerName, ServiceName, VipName};
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+/// A typed problem or note. Its `Display` is the message: one sentence that states the fault and
+/// names its subject, without the fix.
+pub trait Problem: fmt::Display {
+    /// A stable `snake_case` name. Released codes never change; docs/conditions.md lists them.
+    fn code(&self) -> &'static str;
+
+    /// How urgent it is.
+    fn severity(&self) -> Severity;
+
+    /// The affected object.
+    fn subject(&self) -> Subject;
+
+    /// The next step for an operator.
+    fn fix(&self) -> String;
+
+    /// The node where the fault is. The default suits a problem that its own node reports.
+    fn node(&self) -> Option<NodeName> {
+        match self.subject() {
+            Subject::Node(node) => Some(node),
+            _ => None,
+        }
+    }
+
+    /// The start time in Unix milliseconds, if known. Otherwise the time of first sight is used.
+    fn since_unix_ms(&self) -> Option<u64> {
+        None
+    }
+}
+
+/// The urgency of a condition, in rising order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Severity {
+    /// No action is needed.
+    Info,
+    /// Clients are served, but redundancy is reduced or a failure is coming.
+    Warning,
+    /// Clients fail, or the cluster cannot react to failures.
+    Critical,
+}
+
+impl fmt::Display for Severity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Info => "info",
+            Self::Warning => "warning",
+            Self::Critical => "critical",
+        })
+    }
+}
+
+/// The object that a problem affects.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Subject {
+    /// The cluster as a whole.
+    Cluster,
+    /// The node that reports the problem.
+    ThisNode,
+    /// A member.
+    Node(NodeName),
+    /// A VIP group.
+    Vip(VipName),
+    /// A service.
+    Service(ServiceName),
+    /// A real server of a service.
+    Server(ServiceName, ServerName),
+}
+
+/// The kind of a [`Subject`].
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Scope {
+    /// A member.
+    Node,
+    /// A VIP group.
+    Vip,
+    /// A service.
+    Service,
+    /// A real server, as `SERVICE/SERVER`.
+    Server,
+    /// The cluster, or a scope of a later release.
+    #[serde(other)]
+    Cluster,
+}
+
+/// A rendered [`Problem`], as gossip and the API carry it. Codes of later releases pass through.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Condition {
+    /// See [`Problem::code`].
+    pub code: String,
+    /// How urgent it is.
+    pub severity: Severity,
+    /// The kind of `subject`.
+    pub scope: Scope,
+    /// The name of the affected object, or `cluster`.
+    pub subject: String,
+    /// The node where the fault is, if there is one.
+    pub node: Option<NodeName>,
+    /// The start time in Unix milliseconds.
+    pub since_unix_ms: u64,
+    /// One sentence for people. Its wording may change between releases.
+    pub message: String,
+    /// The suggested next step.
+    pub fix: String,
+}
+
+impl Condition {
+    /// Renders a problem that `observer` has derived from the cluster's state.
+    pub fn new(problem: &dyn Problem, observer: &NodeName, now_unix_ms: u64) -> Self {
+        let (scope, subject) = match problem.subject() {
+            Subject::Cluster => (Scope::Cluster, "cluster".to_owned()),
+            Subject::ThisNode => (Scope::Node, observer.to_string()),
+            Subject::Node(node) => (Scope::Node, node.to_string()),
+            Subject::Vip(vip) => (Scope::Vip, vip.to_string()),
+            Subject::Service(service) => (Scope::Service, service.to_string()),
+            Subject::Server(service, server) => (Scope::Server, format!("{service}/{server}")),
+        };
+        Self {
+            code: problem.code().to_owned(),
+            severity: problem.severity(),
+            scope,
+            subject,
+            node: problem.node().or_else(|| (problem.subject() == Subject::ThisNode).then(|| observer.clone())),
+            since_unix_ms: problem.since_unix_ms().unwrap_or(now_unix_ms),
+            message: problem.to_string(),
+            fix: problem.fix(),
+        }
+    }
+
+    /// Renders a problem that `node` has found on its own machine.
+    pub fn local(problem: &dyn Problem, node: &NodeName, now_unix_ms: u64) -> Self {
+        let condition = Self::new(problem, node, now_unix_ms);
+        Self { node: condition.node.or_else(|| Some(node.clone())), ..condition }
+    }
+
+    /// Identifies a condition over time, while its message and severity may change.
+    pub fn key(&self) -> ConditionKey {
+        ConditionKey { code: self.code.clone(), subject: self.subject.clone(), node: self.node.clone() }
+    }
+}
+
+/// The message and the fix in one line.
+impl fmt::Display for Condition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.message, self.fix)
+    }
+}
+
+/// See [`Condition::key`].
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct ConditionKey {
+    code: String,
+    subject: String,
+    node: Option<NodeName>,
+}
