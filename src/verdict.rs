@@ -6,6 +6,7 @@ mod fingerprint;
 mod found_up;
 mod numberings;
 mod observers;
+mod reason;
 mod target_observers;
 mod weights;
 
@@ -15,6 +16,7 @@ pub use fingerprint::{asked, asked_by, asked_if_checked, check_address, check_fi
 pub use found_up::{BLOCK_BITS, FoundUp, Numbering};
 pub use numberings::Numberings;
 pub use observers::{Observed, observers, others_suffice};
+pub use reason::{Cause, CertificateEnd, Notes, Reason};
 pub use target_observers::{
     ChosenObservers, KnownObservers, TargetObservers, Witnesses, most_observers, observers_of_targets, replaced, tries_on,
 };
@@ -24,7 +26,6 @@ use crate::{
     model::{NodeName, Weight},
     rules::{Target, Verdict},
 };
-use arcstr::ArcStr;
 use serde::{Deserialize, Serialize};
 use std::{borrow::Cow, collections::BTreeMap};
 
@@ -46,12 +47,12 @@ pub enum Finding {
 }
 
 /// An observer's finding on a target. It is published when it changes, and holds for as long as its node is alive.
-#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Observation {
     /// The finding.
     pub seen: Finding,
     /// The result of the last probe: `200 in 1 ms`, `connection refused`.
-    pub reason: ArcStr,
+    pub reason: Reason,
     /// The weight that the server is to have, if the last probe that passed has told one; `None`: that of the rules.
     pub weight: Option<Weight>,
     /// When `seen` last changed, in Unix milliseconds of the observer; a label for people. 0: that was not told.
@@ -188,7 +189,7 @@ fn words(ballot: &Ballot<'_>) -> String {
     match ballot.observation.as_deref() {
         None if ballot.fresh => format!("{observer} (no probe finished yet)"),
         Some(Observation { seen, reason, .. }) if ballot.fresh => {
-            let reason: String = reason.chars().take(REASON_CHARS).collect();
+            let reason: String = reason.to_string().chars().take(REASON_CHARS).collect();
             match seen {
                 Finding::Up => format!("{observer} {reason}"),
                 Finding::Suspect => format!("{observer} suspects: {reason}"),

@@ -131,7 +131,10 @@ fn bodies() -> Vec<Target> {
 fn read_word(bytes: &[u8]) -> Outcome {
     let text = String::from_utf8_lossy(bytes);
     let heard = keys::read(text.lines().filter_map(|line| line.split_once('=')));
-    assert!(heard.view.observations.values().all(|seen| !seen.reason.chars().any(char::is_control)), "not fit for a terminal");
+    assert!(
+        heard.view.observations.values().all(|seen| !seen.reason.to_string().chars().any(char::is_control)),
+        "not fit for a terminal"
+    );
     assert!(heard.view.obstacles.values().all(|why| !why.chars().any(char::is_control)), "not fit for a terminal");
     assert!(heard.view.less_fit.values().all(|less| !less.why.chars().any(char::is_control)), "not fit for a terminal");
     let NodeView {

@@ -6,7 +6,7 @@ use crate::{
     model::{Check, ForwardMethod, NodeName, RealServer, Service, VipName, check::steps::Transport},
     reconcile::VipsReady,
     rules::ClusterState,
-    verdict::{Observation, check_address},
+    verdict::{Cause, Reason, check_address},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,9 +18,6 @@ use std::{
 const TIMES: u32 = 4;
 /// Shorter than this no answer is waited for: machines stand still for a moment now and then.
 const SHORTEST: Duration = Duration::from_millis(150);
-/// Noted of a server that is up: the answers that this director translates do not come back to it.
-pub const NO_WAY_BACK: &str = "answers to other networks do not come back through this director";
-
 /// A server's own address, and what it is asked for besides.
 pub type ServerInPath = (IpAddr, Shared<InPath>);
 
@@ -37,11 +34,6 @@ pub struct InPath {
     pub word: Option<(VipName, NodeName)>,
     /// The group of the VIPs and this node, where answers come back to whoever holds it; `None`: they come to whoever asks.
     pub returns_to: Option<(VipName, NodeName)>,
-}
-
-/// Whether [`NO_WAY_BACK`] is noted in an observation.
-pub fn lacks_way_back(observation: &Observation) -> bool {
-    observation.reason.contains(NO_WAY_BACK)
 }
 
 impl InPath {
@@ -91,14 +83,14 @@ impl InPath {
     /// A VIP that is new in its group is on no server yet where people put it there: before the first one has it, those that answer for another one stay in.
     ///
     /// Many firewalls drop pings. So their silence counts only where some server has answered one for this VIP, and where this one answers them at its own address.
-    pub fn fault(&self, heard: &[Heard]) -> Option<String> {
+    pub fn fault(&self, heard: &[Heard]) -> Option<Reason> {
         if self.returns_to.is_some() {
-            return matches!(heard, [Heard::Silence { .. }]).then(|| NO_WAY_BACK.to_owned());
+            return matches!(heard, [Heard::Silence { .. }]).then(|| Cause::NoReturnPath.into());
         }
         let answers = heard.iter().any(|heard| matches!(heard, Heard::Open | Heard::Refused));
         let answers_pings = heard.get(self.vips.len()) == Some(&Heard::Open);
         let by = by(self.forward);
-        self.vips.iter().zip(heard).find_map(|(asked, heard)| match (asked, heard) {
+        let fault = self.vips.iter().zip(heard).find_map(|(asked, heard)| match (asked, heard) {
             (AskedFor::Connection(vip), Heard::Silence { others_answer }) if *others_answer || !answers => {
                 Some(format!("no answer for {vip} {by} (no VIP? firewall?)"))
             }
@@ -112,7 +104,8 @@ impl InPath {
                 AskedFor::Connection(_) | AskedFor::Echo(_),
                 Heard::Silence { .. } | Heard::Open | Heard::Refused | Heard::Unknown,
             ) => None,
-        })
+        });
+        fault.map(|fault| Cause::BadResponse(fault).into())
     }
 }
 
@@ -167,7 +160,7 @@ mod tests {
             (&of_two, vec![Heard::Open, silent(true)], Some(silence)),
             (&of_two, vec![Heard::Open, silent(false)], None),
         ] {
-            assert_eq!(asked.fault(&heard).as_deref(), fault, "{heard:?}");
+            assert_eq!(asked.fault(&heard).map(|fault| fault.to_string()).as_deref(), fault, "{heard:?}");
         }
     }
 
@@ -188,7 +181,7 @@ mod tests {
             ([silent(false), Heard::Open], None),
             ([Heard::Unknown, Heard::Open], None),
         ] {
-            assert_eq!(asked.fault(&heard).as_deref(), fault, "{heard:?}");
+            assert_eq!(asked.fault(&heard).map(|fault| fault.to_string()).as_deref(), fault, "{heard:?}");
         }
         service(&mut state.rules).listener = Listener::Mark(7);
         assert_eq!(of(&state, "r1").unwrap().vips, [vip]);
@@ -219,7 +212,7 @@ mod tests {
         let held_by = |node: &str| BTreeSet::from([(name::<VipName>("front"), name::<NodeName>(node))]);
         assert!(asked.is_open(&BTreeMap::new(), &held_by("d1")) && !asked.is_open(&BTreeMap::new(), &held_by("d2")));
         let fault = |heard| asked.fault(&[heard]);
-        assert_eq!(fault(Heard::Silence { others_answer: false }).as_deref(), Some(NO_WAY_BACK));
+        assert_eq!(fault(Heard::Silence { others_answer: false }), Some(Cause::NoReturnPath.into()));
         assert_eq!([fault(Heard::Open), fault(Heard::Refused), fault(Heard::Unknown)], [None, None, None]);
         service(&mut state.rules).listener = Listener::Ports(Protocol::Udp, Ports::one(53));
         assert_eq!(of(&state, "r1"), None, "an echo does not take the way of the service's answers");

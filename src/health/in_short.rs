@@ -3,7 +3,6 @@
 //! That a server is up is what everybody expects, and takes a bit. Everything else has a reason, and an age that sets off alarms: it takes words. A target that has
 //! not been asked yet has neither, and one that is asked anew by another check has none of the former one.
 
-use super::{certificate::noted, in_path::lacks_way_back};
 use crate::{
     rules::Target,
     verdict::{Finding, FoundUp, Numbering, Observation},
@@ -17,7 +16,7 @@ pub fn in_short(
 ) -> (BTreeMap<Target, Observation>, FoundUp) {
     let mut found_up = FoundUp::default();
     let mut is_told_in_bits = |target: &Target, found: &Observation| {
-        let is_all = found.seen == Finding::Up && found.weight.is_none() && noted(found).is_none() && !lacks_way_back(found);
+        let is_all = found.seen == Finding::Up && found.weight.is_none() && found.reason.notes().is_empty();
         is_all && found_up.insert(numbering, target, found.fingerprint)
     };
     let words = found.into_iter().filter(|(target, found)| !is_told_in_bits(target, found)).collect();
@@ -28,13 +27,15 @@ pub fn in_short(
 mod tests {
     use super::*;
     use crate::{
-        health::{certificate::note, in_path::NO_WAY_BACK},
         model::{NodeName, Weight},
         rules::{
             ClusterState, Verdict,
             fixture::{cluster, name, server_of, target},
         },
-        verdict::{ChosenObservers, ObserverReport, TargetObservers, asked_if_checked, ballots, heard_verdicts, verdict_changes},
+        verdict::{
+            Cause, CertificateEnd, ChosenObservers, ObserverReport, TargetObservers, asked_if_checked, ballots, heard_verdicts,
+            verdict_changes,
+        },
     };
     use std::collections::BTreeSet;
 
@@ -77,13 +78,13 @@ mod tests {
             assert_eq!(in_words(found(&state, "r1", seen)), 1, "{seen:?}");
         }
         assert_eq!(in_words((target.clone(), Observation { weight: Some(Weight(0)), ..up.clone() })), 1);
-        let reason = format!("200; {} in 3 ms", note(Some(12)));
+        let reason = Cause::Certificate(CertificateEnd::InDays(12));
         assert_eq!(
             in_words((target.clone(), Observation { reason: reason.into(), ..up.clone() })),
             1,
             "its certificate ends soon"
         );
-        let reason = format!("{NO_WAY_BACK}; 200 in 3 ms");
+        let reason = Cause::NoReturnPath;
         assert_eq!(
             in_words((target.clone(), Observation { reason: reason.into(), ..up.clone() })),
             1,

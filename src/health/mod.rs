@@ -1,7 +1,6 @@
 //! Probes real servers, as one of several observers, and publishes what it finds. `verdict` decides by the findings of all observers.
 
 pub mod assign;
-pub mod certificate;
 mod deadlines;
 #[cfg(test)]
 mod histories;

@@ -9,9 +9,12 @@ use crate::{
     base::shared::Shared,
     clock::{BootInstant, BothClocks, unix_ms},
     model::{CheckKind, Weight},
-    verdict::{Finding, Observation, stable_hash},
+    verdict::{Cause, Finding, Observation, Reason},
 };
-use std::time::Duration;
+use std::{
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
+    time::Duration,
+};
 
 /// A failure that took so long tells how long: it may be the delay that is wrong.
 const LATE: Duration = Duration::from_millis(100);
@@ -21,8 +24,8 @@ const LATE: Duration = Duration::from_millis(100);
 pub struct ProbeResult {
     /// Whether it passed.
     pub grade: Grade,
-    /// The result as a text without figures that differ from probe to probe: `200`, `connection refused`.
-    pub what: String,
+    /// The result without figures that differ from probe to probe: `200`, `connection refused`.
+    pub what: Reason,
     /// The weight that it tells for the server; `None`: that of the rules.
     pub weight: Option<Weight>,
     /// How long the probe took.
@@ -30,13 +33,13 @@ pub struct ProbeResult {
 }
 
 impl ProbeResult {
-    /// The result as a text for people: `200 in 1 ms`, `status 503, want 200-299 (after 812 ms)`.
-    pub fn reason(&self) -> String {
+    /// The result with its duration: `200 in 1 ms`, `status 503, want 200-299 (after 812 ms)`.
+    pub fn reason(&self) -> Reason {
         // A probe that ran out of time says so itself.
-        let is_late = self.took >= LATE && !self.what.contains("timeout after");
+        let is_late = self.took >= LATE && !self.what.causes().iter().any(|cause| matches!(cause, Cause::Timeout { .. }));
         match self.grade {
-            Grade::Failed if is_late => format!("{} (after {} ms)", self.what, self.took.as_millis()),
-            Grade::Passed => format!("{} in {} ms", self.what, self.took.as_millis().max(1)),
+            Grade::Failed if is_late => Cause::FailedAfter(self.what.clone(), self.took.as_millis()).into(),
+            Grade::Passed => Cause::PassedIn(self.what.clone(), self.took.as_millis().max(1)).into(),
             Grade::Failed | Grade::NotAsked | Grade::Unable => self.what.clone(),
         }
     }
@@ -92,7 +95,7 @@ struct Told {
     seen: Finding,
     weight: Option<Weight>,
     since_unix_ms: u64,
-    /// The hash of the probe result's text.
+    /// The hash of the probe's result.
     what: u64,
 }
 
@@ -233,7 +236,7 @@ impl Observer {
 
     fn tell(&mut self, answer: &ProbeResult, now: BothClocks) -> Option<Observation> {
         let seen = self.hysteresis.seen()?;
-        let what = stable_hash(answer.what.as_bytes());
+        let what = BuildHasherDefault::<DefaultHasher>::default().hash_one(&answer.what);
         let since_unix_ms = match self.told {
             Some(told) if told.seen == seen && (told.what == what || answer.grade == Grade::NotAsked) => return None,
             Some(told) if told.seen == seen => told.since_unix_ms,
@@ -246,7 +249,7 @@ impl Observer {
             (Grade::Failed | Grade::NotAsked | Grade::Unable, Some(told)) => told.weight,
         };
         self.told = Some(Told { seen, weight, since_unix_ms, what });
-        Some(Observation { seen, reason: answer.reason().into(), weight, since_unix_ms, fingerprint })
+        Some(Observation { seen, reason: answer.reason(), weight, since_unix_ms, fingerprint })
     }
 }
 

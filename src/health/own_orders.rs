@@ -5,7 +5,7 @@ use crate::{
     clock::unix_ms,
     model::{ServiceName, Weight},
     rules::{ClusterState, Target},
-    verdict::{Finding, Observation, asked_if_checked},
+    verdict::{Finding, Observation, Reason, asked_if_checked},
 };
 use std::{
     collections::BTreeMap,
@@ -107,10 +107,11 @@ pub fn words(
             }
             Err(why) => (Finding::Unable, None, format!("{file} {why}")),
         };
+        let reason = Reason::from(reason);
         let stands = former.get(target).filter(|word| word.reason == reason && word.fingerprint == server.fingerprint);
         let now = unix_ms(unix);
         let since_unix_ms = stands.map_or(now, |word| word.since_unix_ms);
-        (target.clone(), Observation { seen, reason: reason.into(), weight, since_unix_ms, fingerprint: server.fingerprint })
+        (target.clone(), Observation { seen, reason, weight, since_unix_ms, fingerprint: server.fingerprint })
     };
     ordered.map(word).collect()
 }

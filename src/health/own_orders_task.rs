@@ -120,9 +120,10 @@ fn news<'a>(
     servers: &'a BTreeMap<Target, OwnServer>,
     former: &'a BTreeMap<Target, Observation>,
     words: &'a BTreeMap<Target, Observation>,
-) -> impl Iterator<Item = (&'a Target, &'a str)> {
+) -> impl Iterator<Item = (&'a Target, String)> {
     let kind = |word: &Observation| (word.seen, word.weight.map(|weight| weight.0 == 0));
     let said = words.iter().filter(move |(target, word)| former.get(*target).is_none_or(|former| kind(former) != kind(word)));
     let unsaid = former.keys().filter(|target| !words.contains_key(*target) && servers.contains_key(*target));
-    said.map(|(target, word)| (target, word.reason.as_str())).chain(unsaid.map(|target| (target, "back in service")))
+    said.map(|(target, word)| (target, word.reason.to_string()))
+        .chain(unsaid.map(|target| (target, "back in service".to_owned())))
 }

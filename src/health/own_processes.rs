@@ -5,7 +5,7 @@ use crate::{
     clock::unix_ms,
     model::{Service, check::process::ProcessCheck},
     rules::{ClusterState, Target},
-    verdict::{Finding, Observation, asked_if_checked},
+    verdict::{Finding, Observation, Reason, asked_if_checked},
 };
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
@@ -47,21 +47,18 @@ pub fn words(
 ) -> BTreeMap<Target, Observation> {
     let known = |process: &ProcessCheck| {
         Some(match states.get(process)? {
-            ProcessState::Runs(number) => (Finding::Up, format!("{process} runs, number {number}")),
-            ProcessState::Missing(why) => (Finding::Down, why.clone()),
-            ProcessState::Hidden(why) => (Finding::Unable, why.clone()),
+            ProcessState::Runs(number) => (Finding::Up, format!("{process} runs, number {number}").into()),
+            ProcessState::Missing(why) => (Finding::Down, why.as_str().into()),
+            ProcessState::Hidden(why) => (Finding::Unable, why.as_str().into()),
         })
     };
     let word = |(target, own): (&Target, &OwnProcesses)| {
-        let each: Option<Vec<(Finding, String)>> = own.needed.iter().map(|(process, _)| known(process)).collect();
+        let each: Option<Vec<(Finding, Reason)>> = own.needed.iter().map(|(process, _)| known(process)).collect();
         let (seen, reason) = worst(each?);
         let stands = former.get(target).filter(|word| word.seen == seen && word.fingerprint == own.fingerprint);
         let now = unix_ms(unix);
         let since_unix_ms = stands.map_or(now, |word| word.since_unix_ms);
-        Some((
-            target.clone(),
-            Observation { seen, reason: reason.into(), weight: None, since_unix_ms, fingerprint: own.fingerprint },
-        ))
+        Some((target.clone(), Observation { seen, reason, weight: None, since_unix_ms, fingerprint: own.fingerprint }))
     };
     services.iter().filter_map(word).collect()
 }

@@ -43,7 +43,7 @@ pub async fn run(
         let words = words(&services.made, &processes.states, &former, clock.unix_now());
         for (target, Observation { seen: to, reason: why, .. }) in &words {
             if former.get(target).is_none_or(|word| word.seen != *to) {
-                tracing::info!(service = %target.service, real_server = %target.server, ?to, why = why.as_str(), "finding on the process of an own service changed");
+                tracing::info!(service = %target.service, real_server = %target.server, ?to, why = why.to_string(), "finding on the process of an own service changed");
             }
         }
         out.send_if_modified(|told| {

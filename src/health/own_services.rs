@@ -41,7 +41,7 @@ impl OwnWords {
                 Some(found) if ordered.seen == Finding::Down => *found = ordered.clone(),
                 Some(found) => {
                     found.weight = ordered.weight;
-                    found.reason = arcstr::format!("{}; {}", found.reason, ordered.reason);
+                    found.reason = [found.reason.clone(), ordered.reason.clone()].into_iter().collect();
                 }
             }
         }

@@ -7,7 +7,7 @@ use crate::{
     clock::{BootInstant, BothClocks, unix_ms},
     model::NodeName,
     rules::Target,
-    verdict::{Finding, Observation, ObserverReports, others_find_up},
+    verdict::{Cause, Finding, Observation, ObserverReports, Reason, others_find_up},
 };
 use std::{collections::BTreeMap, mem::take, time::Duration};
 
@@ -22,9 +22,6 @@ const COMPARED: usize = 20;
 const LASTING: u32 = 5;
 /// See [`LASTING`].
 const SHORTEST: Duration = Duration::from_secs(10);
-
-/// What the reason of a failure says that is this node's own: its kernel knew no way to the server, and nothing was sent.
-pub const NO_ROUTE: &str = "no route from this node";
 
 const LATE: &str = "it runs late by its own clock";
 const ALONE: &str = "it alone fails on nearly all that it asks";
@@ -119,12 +116,14 @@ impl OwnVote {
         own.iter().map(|(target, found)| {
             // An answer that came is proof, whoever has asked. Who cannot ask at all says so.
             // Where another check of the server fails for a reason of its own, it is down whatever the route.
-            let is_unreached = found.reason.split("; ").all(|why| why.contains(NO_ROUTE));
-            let no_route = is_unreached.then_some((Finding::Unable, NO_ROUTE, found.since_unix_ms));
+            let is_unreached = found.seen == Finding::Down && found.reason.causes().iter().all(|cause| **cause == Cause::NoRoute);
+            let no_route = is_unreached.then(|| (Finding::Unable, Reason::from(Cause::NoRoute), found.since_unix_ms));
             let lost = self.lost.filter(|_| self.lasting.get(target).is_none_or(|(_, is_vote)| !is_vote));
-            let told = match no_route.or(lost).filter(|_| found.seen == Finding::Down) {
-                Some((seen, why, since_unix_ms)) => {
-                    Observation { seen, reason: why.into(), weight: None, since_unix_ms, fingerprint: found.fingerprint }
+            let told = match no_route
+                .or_else(|| lost.filter(|_| found.seen == Finding::Down).map(|(seen, why, since)| (seen, why.into(), since)))
+            {
+                Some((seen, reason, since_unix_ms)) => {
+                    Observation { seen, reason, weight: None, since_unix_ms, fingerprint: found.fingerprint }
                 }
                 None => found.clone(),
             };
@@ -164,6 +163,8 @@ mod tests {
         model::{Check, CheckKind, Weight},
         verdict::ObserverReport,
     };
+
+    const NO_ROUTE: &str = "no route from this node";
 
     /// What a node finds of servers, a letter each: `+` up, `?` suspect, `-` down, `x` cannot ask.
     fn found(letters: &str) -> BTreeMap<Target, Observation> {
@@ -295,7 +296,7 @@ mod tests {
     #[test]
     fn who_has_no_route_to_a_server_cannot_ask_it_and_votes_on_the_others() {
         let mut own = found("--?");
-        own.values_mut().skip(1).for_each(|found| found.reason = format!("/ready: {NO_ROUTE}").into());
+        own.values_mut().skip(1).for_each(|found| found.reason = Reason::from(Cause::NoRoute).labelled("/ready"));
         let vote = OwnVote::default();
         let told: Vec<_> = vote.told(&own).map(|(_, told)| (told.seen, told.reason.to_string(), told.since_unix_ms)).collect();
         let suspected = (Finding::Suspect, format!("/ready: {NO_ROUTE}"), 7);
@@ -303,7 +304,8 @@ mod tests {
         let late = OwnVote { lost: Some((Finding::Late, LATE, 12)), ..OwnVote::default() };
         let told: Vec<_> = late.told(&own).map(|(_, told)| told.seen).collect();
         assert_eq!(told, [Finding::Late, Finding::Unable, Finding::Suspect], "it could not ask either if it did not run late");
-        own.values_mut().for_each(|found| found.reason = format!("check 1 (tcp): refused; check 2 (http): {NO_ROUTE}").into());
+        own.values_mut()
+            .for_each(|found| found.reason = [Cause::Refused, Cause::NoRoute].map(Reason::from).into_iter().collect());
         assert!(vote.told(&own).eq(own.clone()), "by one of its checks it is really down");
     }
 }

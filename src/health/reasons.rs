@@ -1,18 +1,18 @@
-//! Observations with the same reason share its text. Pure.
+//! Observations with the same reason share one copy of it. Pure.
 
-use arcstr::ArcStr;
+use crate::verdict::Reason;
 use std::collections::BTreeSet;
 
-/// So many texts are remembered. Those of thousands of servers that are well differ in a number of milliseconds alone.
+/// Cache size. The reasons of thousands of healthy servers differ only in their milliseconds.
 const MOST: usize = 512;
 
-/// The reasons that were told lately.
+/// Recent reasons.
 #[derive(Debug, Default)]
-pub(super) struct Reasons(BTreeSet<ArcStr>);
+pub(super) struct Reasons(BTreeSet<Reason>);
 
 impl Reasons {
-    /// The same text, as others have it already if any do.
-    pub(super) fn share(&mut self, reason: ArcStr) -> ArcStr {
+    /// Returns the cached copy of the reason, if there is one.
+    pub(super) fn share(&mut self, reason: Reason) -> Reason {
         if let Some(known) = self.0.get(&reason) {
             return known.clone();
         }
@@ -32,7 +32,7 @@ mod tests {
     fn the_same_text_is_held_once_and_not_all_texts_for_ever() {
         let mut reasons = Reasons::default();
         let [first, other, again] = ["refused", "reset", "refused"].map(|text| reasons.share(text.into()));
-        assert!(ArcStr::ptr_eq(&first, &again) && other == "reset");
+        assert!(std::ptr::eq(first.cause(), again.cause()) && other == "reset");
         (0..3 * MOST).for_each(|n| drop(reasons.share(n.to_string().into())));
         assert!(reasons.0.len() <= MOST);
     }

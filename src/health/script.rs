@@ -5,6 +5,7 @@ use crate::model::{
     Event, GroupMove, MoveSubject, ScriptName, ServerName, ServiceName, TrackName, Weight,
     check::{MAX_ARGS, is_script_arg},
 };
+use crate::verdict::{Cause, Reason};
 use serde::{Deserialize, Serialize};
 use std::{net::SocketAddr, time::Duration};
 
@@ -137,16 +138,17 @@ pub struct ScriptReport {
 }
 
 /// The result of a probe by script. The first line of a script that passes is left out, because it may differ each time.
-pub fn judged(ended: ScriptEnd, line: &str, timeout: Duration) -> (Grade, String) {
-    let with_line = |what: String| if line.is_empty() { what } else { format!("{what}: {line}") };
-    match ended {
-        ScriptEnd::Exited(0) => (Grade::Passed, "exit 0".to_owned()),
-        ScriptEnd::Exited(code) => (Grade::Failed, with_line(format!("exit {code}"))),
-        ScriptEnd::Killed(signal) => (Grade::Failed, with_line(format!("killed by signal {signal}"))),
-        ScriptEnd::TimedOut => (Grade::Failed, with_line(format!("timeout after {} ms", timeout.as_millis()))),
-        ScriptEnd::NotNow(why) => (Grade::NotAsked, format!("not asked: {why}")),
-        ScriptEnd::Unable(why) => (Grade::Unable, why),
-    }
+pub fn judged(ended: ScriptEnd, line: &str, timeout: Duration) -> (Grade, Reason) {
+    let detail = if line.is_empty() { String::new() } else { format!(": {line}") };
+    let (grade, cause) = match ended {
+        ScriptEnd::Exited(0) => (Grade::Passed, Cause::Passed("exit 0".to_owned())),
+        ScriptEnd::Exited(code) => (Grade::Failed, Cause::BadResponse(format!("exit {code}{detail}"))),
+        ScriptEnd::Killed(signal) => (Grade::Failed, Cause::BadResponse(format!("killed by signal {signal}{detail}"))),
+        ScriptEnd::TimedOut => (Grade::Failed, Cause::Timeout { after_ms: timeout.as_millis(), detail }),
+        ScriptEnd::NotNow(why) => (Grade::NotAsked, Cause::Skipped(why)),
+        ScriptEnd::Unable(why) => (Grade::Unable, Cause::Text(why)),
+    };
+    (grade, cause.into())
 }
 
 /// The weight that the end of a script tells, as keepalived's `misc_dynamic` has it: two less than a code from 2 to 255.
@@ -234,7 +236,8 @@ mod tests {
             (ScriptEnd::NotNow("too many".to_owned()), "", Grade::NotAsked, "not asked: too many"),
             (ScriptEnd::Unable(OFF.to_owned()), "", Grade::Unable, OFF),
         ] {
-            assert_eq!(judged(ended, line), (grade, what.to_owned()));
+            let (judged_grade, reason) = judged(ended, line);
+            assert_eq!((judged_grade, reason.to_string()), (grade, what.to_owned()));
         }
     }
 

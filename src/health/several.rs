@@ -4,7 +4,7 @@ use super::assign::{Assignment, TargetCheck};
 use crate::{
     model::Weight,
     rules::Target,
-    verdict::{Finding, Observation},
+    verdict::{Finding, Observation, Reason},
 };
 use std::collections::BTreeMap;
 
@@ -38,18 +38,17 @@ impl FoundByCheck {
 }
 
 /// One finding for several: the worst of them, with the reasons of all that have it.
-pub(super) fn worst(found: Vec<(Finding, String)>) -> (Finding, String) {
+pub(super) fn worst(found: Vec<(Finding, Reason)>) -> (Finding, Reason) {
     let bad = [Finding::Down, Finding::Unable, Finding::Suspect];
     let worst = bad.into_iter().find(|bad| found.iter().any(|(seen, _)| seen == bad)).unwrap_or(Finding::Up);
-    let reasons: Vec<String> = found.into_iter().filter(|(seen, _)| *seen == worst).map(|(_, reason)| reason).collect();
-    (worst, reasons.join("; "))
+    (worst, found.into_iter().filter(|(seen, _)| *seen == worst).map(|(_, reason)| reason).collect())
 }
 
 /// What is told of a target. `found`: what its checks have found, in their order. `None`: one has not found anything yet, and none finds the server down.
 fn together(assignment: &Assignment, found: &[Option<&Observation>]) -> Option<Observation> {
     let known = || found.iter().enumerate().filter_map(|(nth, found)| Some((nth, (*found)?)));
     let check = |nth: usize| nth.checked_sub(1).map_or(&assignment.check, |further| &assignment.further[further].check);
-    let named = |nth, found: &Observation| format!("{}: {}", check(nth).called(nth), found.reason);
+    let named = |nth, found: &Observation| found.reason.clone().labelled(check(nth).called(nth));
     let (seen, reason) = worst(known().map(|(nth, found)| (found.seen, named(nth, found))).collect());
     if seen != Finding::Down && found.iter().any(Option::is_none) {
         return None;
@@ -59,7 +58,7 @@ fn together(assignment: &Assignment, found: &[Option<&Observation>]) -> Option<O
     let since_unix_ms = if seen == Finding::Up { since.max() } else { since.min() };
     let told: Vec<Weight> = known().filter_map(|(_, found)| found.weight).collect();
     let weight = (!told.is_empty()).then(|| sum(assignment.weight, &told));
-    Some(Observation { seen, reason: reason.into(), weight, since_unix_ms: since_unix_ms?, fingerprint: assignment.fingerprint })
+    Some(Observation { seen, reason, weight, since_unix_ms: since_unix_ms?, fingerprint: assignment.fingerprint })
 }
 
 /// Each check moves the weight by as much as it tells more or less than the rules have, as keepalived has it (`misc_dynamic` in keepalived.conf(5)).

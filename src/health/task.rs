@@ -356,10 +356,10 @@ impl<P: Prober> Health<P> {
         match to {
             _ if from == Some(to) || self.findings > LOGGED => {}
             Finding::Unable => {
-                tracing::warn!(service = %target.service, real_server = %target.server, why = why.as_str(), "cannot probe a real server");
+                tracing::warn!(service = %target.service, real_server = %target.server, why = why.to_string(), "cannot probe a real server");
             }
             Finding::Up | Finding::Suspect | Finding::Down | Finding::Late => {
-                tracing::info!(service = %target.service, real_server = %target.server, ?from, ?to, why = why.as_str(), "finding on a real server changed");
+                tracing::info!(service = %target.service, real_server = %target.server, ?from, ?to, why = why.to_string(), "finding on a real server changed");
             }
         }
     }

@@ -2,10 +2,9 @@
 
 use super::StatusInput;
 use crate::{
-    health::{certificate::noted, in_path::lacks_way_back},
     model::{ForwardMethod, NodeName, ServiceName},
     rules::{Target, listed},
-    verdict::{Observation, ObserverReport, asked_if_checked},
+    verdict::{CertificateEnd, Notes, Observation, ObserverReport, asked_if_checked},
 };
 use std::{cell::LazyCell, collections::BTreeMap};
 
@@ -13,16 +12,16 @@ use std::{cell::LazyCell, collections::BTreeMap};
 const LINES: usize = 8;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Note<'a> {
+enum Note {
     /// When it ends.
-    Certificate(&'a str),
+    Certificate(CertificateEnd),
     NoWayBack,
 }
 
 /// One line for each service and note, by what its observers say.
 pub(super) fn problems(sources: &StatusInput<'_>) -> Vec<String> {
     let heard = sources.view.observer_reports();
-    let mut found = BTreeMap::<(&ServiceName, Note<'_>), Vec<&str>>::new();
+    let mut found = BTreeMap::<(&ServiceName, Note), Vec<&str>>::new();
     for service in sources.state.rules.services.values().map(|service| &**service) {
         let has_expiry = service.all_checks().filter_map(|check| check.kind.tls()).any(|tls| tls.expiry.is_some());
         let is_translated = service.servers.values().any(|server| server.forward == ForwardMethod::Nat);
@@ -38,8 +37,9 @@ pub(super) fn problems(sources: &StatusInput<'_>) -> Vec<String> {
             let asked = LazyCell::new(|| asked_if_checked(service, server));
             let said = reports.iter().filter_map(|report| report.observations.get(&target));
             let said: Vec<&Observation> = said.filter(|said| said.fingerprint == *asked).collect();
-            let certificate = said.iter().copied().find_map(noted).filter(|_| has_expiry).map(Note::Certificate);
-            let way_back = said.iter().copied().any(lacks_way_back).then_some(Note::NoWayBack);
+            let notes = said.iter().map(|said| said.reason.notes()).fold(Notes::default(), Notes::merge);
+            let certificate = notes.certificate.filter(|_| has_expiry).map(Note::Certificate);
+            let way_back = notes.no_return_path.then_some(Note::NoWayBack);
             for note in certificate.into_iter().chain(way_back) {
                 found.entry((&service.name, note)).or_default().push(server.name.as_str());
             }
@@ -50,7 +50,7 @@ pub(super) fn problems(sources: &StatusInput<'_>) -> Vec<String> {
     lines.chain((more > 0).then(|| format!("{more} more groups of servers have such problems"))).collect()
 }
 
-fn line(note: Note<'_>, servers: &[&str]) -> String {
+fn line(note: Note, servers: &[&str]) -> String {
     let servers = listed(servers);
     match note {
         Note::Certificate(ends) => format!("the certificate of {servers} {ends}"),

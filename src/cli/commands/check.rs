@@ -47,7 +47,7 @@ struct ProbedJson<'a> {
     server: &'a ServerName,
     address: SocketAddr,
     result: &'static str,
-    reason: &'a str,
+    reason: String,
     took_ms: f64,
     #[serde(skip_serializing_if = "Option::is_none")]
     weight: Option<u16>,
@@ -113,7 +113,7 @@ async fn answers(questions: Vec<Question<'_>>, scripts: &ScriptRunner) -> Vec<Pr
     let probes = questions.into_iter().map(|Question { target, address, check, called }| async move {
         let mut result = probe(scripts, &target, address, check).await;
         if let Some(called) = called {
-            result.what = format!("{called}: {}", result.what);
+            result.what = result.what.labelled(called);
         }
         Probed { target, address, result }
     });
@@ -126,7 +126,7 @@ fn json(Probed { target, address, result }: &Probed) -> ProbedJson<'_> {
         server: &target.server,
         address: *address,
         result: render::outcome(result.grade),
-        reason: &result.what,
+        reason: result.what.to_string(),
         // To the microsecond.
         took_ms: (result.took.as_secs_f64() * 1e6).round() / 1e3,
         weight: result.weight.map(|weight| weight.0),
@@ -167,6 +167,6 @@ mod tests {
             .collect();
         let of_r3 = ["http/r3 10.0.0.23:80 passed Some(7)", "http/r3 10.0.0.23:81 failed None"];
         assert_eq!(told, ["http/r1 10.0.0.21:80 failed None", "http/r2 10.0.0.22:80 passed Some(7)", of_r3[0], of_r3[1]]);
-        assert!(probes[3].result.what.starts_with("check 2 (file): "), "{}", probes[3].result.what);
+        assert!(probes[3].result.what.to_string().starts_with("check 2 (file): "), "{}", probes[3].result.what);
     }
 }

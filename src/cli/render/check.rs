@@ -48,7 +48,7 @@ fn row(Probed { target, address, result }: &Probed) -> Row {
         Grade::Failed => Tone::Bad,
         Grade::NotAsked | Grade::Unable => Tone::Warn,
     };
-    let (reason, ms) = (clean(&result.what), format!("{:.1} ms", result.took.as_secs_f64() * 1000.0));
+    let (reason, ms) = (clean(&result.what.to_string()), format!("{:.1} ms", result.took.as_secs_f64() * 1000.0));
     let (short, notes) = if columns(&reason) > REASON { (String::new(), vec![reason.into()]) } else { (reason, Vec::new()) };
     let cells: Vec<Cell> = vec![
         target.to_string().into(),
@@ -70,7 +70,7 @@ mod tests {
         let probe = |server: &str, grade, what: &str| Probed {
             target: Target { service: "http".parse().unwrap(), server: server.parse().unwrap() },
             address: "10.0.0.21:80".parse().unwrap(),
-            result: ProbeResult { grade, what: what.to_owned(), weight: None, took: Duration::from_micros(1300) },
+            result: ProbeResult { grade, what: what.into(), weight: None, took: Duration::from_micros(1300) },
         };
         let long = "timeout after 500 ms in connect, for one reason or another";
         let shown = probed(&[probe("r1", Grade::Passed, "200"), probe("r2", Grade::Failed, long)], Palette { colours: false });

@@ -1,7 +1,7 @@
 //! Speaks with a server step by step, by TCP, TLS or UDP.
 
 use super::{
-    deadline::ProbeFault,
+    deadline::{ProbeFault, passed},
     tls,
     way::{ProbeWay, unable},
 };
@@ -15,6 +15,7 @@ use crate::{
         steps::{Step, Transport},
         tls::TlsCheck,
     },
+    verdict::{Cause, Reason},
 };
 use regex::bytes::Regex;
 use std::io::ErrorKind;
@@ -53,7 +54,7 @@ struct Dialogue<'a> {
     /// What has arrived since the last match.
     received: Vec<u8>,
     /// What is to be said of the server's certificate.
-    note: Option<String>,
+    note: Option<Cause>,
     author: Author,
 }
 
@@ -73,7 +74,7 @@ pub(super) async fn probe(
     tls: Option<DialogueTls<'_>>,
     steps: &[Step],
     mut older: Option<&Older>,
-) -> Result<String, ProbeFault> {
+) -> Result<Reason, ProbeFault> {
     let mut dialogue = Dialogue::begin(way, author, transport, tls).await?;
     let mut rest = steps.iter();
     while let Some(step) = rest.next() {
@@ -96,7 +97,7 @@ pub(super) async fn probe(
         (Line::Stream(_), false) => "connected",
         (Line::Datagrams(_), false) => dialogue.not_refused().await?,
     };
-    Ok(dialogue.passed(what))
+    Ok(passed(what, dialogue.note))
 }
 
 /// Speaks with a server as `conversation` says. Passes as [`probe`] does.
@@ -105,7 +106,7 @@ pub(super) async fn converse(
     transport: Transport,
     tls: Option<DialogueTls<'_>>,
     mut conversation: Box<dyn Conversation + '_>,
-) -> Result<String, ProbeFault> {
+) -> Result<Reason, ProbeFault> {
     let mut dialogue = Dialogue::begin(way, Author::Recipe, transport, tls).await?;
     let mut reaction = conversation.begin();
     loop {
@@ -122,7 +123,7 @@ pub(super) async fn converse(
                 if !last.is_empty() {
                     dialogue.send(&last).await?;
                 }
-                return Ok(dialogue.passed("answered as expected"));
+                return Ok(passed("answered as expected", dialogue.note));
             }
             Reaction::Refused(answer) => return Err(ProbeFault::failed(format!("the answer is {}", shown(&answer)))),
             Reaction::Failed(why) => return Err(ProbeFault::failed(why)),
@@ -152,14 +153,6 @@ impl<'a> Dialogue<'a> {
         };
         let dialogue = Self { way, tls, line, received: Vec::new(), note: None, author };
         if tls.is_some_and(|tls| tls.at_once) { dialogue.start_tls().await } else { Ok(dialogue) }
-    }
-
-    /// What is told of a server that is well.
-    fn passed(self, what: &str) -> String {
-        match self.note {
-            Some(note) => format!("{what}; {note}"),
-            None => what.to_owned(),
-        }
     }
 
     async fn start_tls(mut self) -> Result<Self, ProbeFault> {
@@ -236,8 +229,8 @@ impl<'a> Dialogue<'a> {
             // What has arrived is read after the deadline, too: without a look at the time a server that never stops talking would be heard out.
             Ok(read) if Instant::now() < self.way.deadline.until => read,
             Ok(_) | Err(_) => {
-                let (ms, so_far) = (self.way.deadline.whole.as_millis(), shown(&self.received));
-                return Err(ProbeFault::failed(format!("timeout after {ms} ms{wanted}; the answer so far is {so_far}")));
+                let so_far = shown(&self.received);
+                return Err(self.way.deadline.timeout(format!("{wanted}; the answer so far is {so_far}")));
             }
         };
         // Many servers close a TLS connection without saying so by TLS.

@@ -37,7 +37,7 @@ pub(super) async fn with<T: Send + 'static>(
             let _permit = permit;
             work(&file)
         });
-        done.await.map_err(|error| ProbeFault { grade: Grade::NotAsked, what: format!("not asked: {error}") })
+        done.await.map_err(ProbeFault::skipped)
     };
     let late =
         |fault: ProbeFault| if fault.grade == Grade::Failed { unable(format!("{path} cannot be read in time")) } else { fault };

@@ -3,12 +3,13 @@
 //! Its two messages have one field each (github.com/grpc/grpc-proto, `grpc/health/v1/health.proto`), so they are written and read here.
 
 use super::{
-    deadline::ProbeFault,
+    deadline::{ProbeFault, passed},
     http::client::{broken, version_2},
     tls,
     way::ProbeWay,
 };
 use crate::model::check::protocol::ProtocolCheck;
+use crate::verdict::Reason;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{
     Request, Response,
@@ -21,15 +22,15 @@ const MAX_ANSWER_BYTES: usize = 1024;
 const SERVING: u8 = 1;
 
 /// Passes if the server serves.
-pub(super) async fn probe(way: ProbeWay<'_>, check: &ProtocolCheck) -> Result<String, ProbeFault> {
+pub(super) async fn probe(way: ProbeWay<'_>, check: &ProtocolCheck) -> Result<Reason, ProbeFault> {
     let service = check.name.as_deref().unwrap_or_default();
     let stream = way.connect().await?;
     match &check.tls {
-        None => ask(way, "http", service, stream).await.map(str::to_owned),
+        None => ask(way, "http", service, stream).await.map(|what| passed(what, None)),
         Some(settings) => {
             let (stream, note) = tls::start(stream, settings, Some("h2"), &way).await?;
             let what = ask(way, "https", service, stream).await?;
-            Ok(note.map_or_else(|| what.to_owned(), |note| format!("{what}; {note}")))
+            Ok(passed(what, note))
         }
     }
 }

@@ -8,11 +8,11 @@ mod stream;
 use super::{deadline::ProbeFault, tls, way::ProbeWay};
 use crate::{
     base::build,
-    health::hysteresis::Grade,
     model::{
         StatusRange,
         check::http::{HttpCheck, HttpRequest, HttpVersion, authority},
     },
+    verdict::{Cause, Reason},
 };
 use client::{version_1, version_2};
 use http_body_util::Full;
@@ -28,22 +28,22 @@ use tokio::io::{AsyncRead, AsyncWrite};
 pub(super) static AGENT: LazyLock<String> = LazyLock::new(|| format!("lvs-agent/{}", build::version()));
 
 /// Passes with the status of each request.
-pub(super) async fn probe(way: ProbeWay<'_>, check: &HttpCheck) -> Result<String, ProbeFault> {
+pub(super) async fn probe(way: ProbeWay<'_>, check: &HttpCheck) -> Result<Reason, ProbeFault> {
     let (mut said, mut noted) = (Vec::new(), None);
     for request in check.requests() {
         let answered = ask(way, check, request).await.map_err(|fault| match check.further.is_empty() {
             true => fault,
-            false => ProbeFault { what: format!("{}: {}", request.path, fault.what), ..fault },
+            false => ProbeFault { what: fault.what.labelled(&request.path), ..fault },
         });
         let (status, note) = answered?;
-        said.push(status);
+        said.push(Cause::Passed(status));
         noted = note;
     }
     said.extend(noted);
-    Ok(said.join("; "))
+    Ok(said.into_iter().map(Reason::from).collect())
 }
 
-async fn ask(way: ProbeWay<'_>, check: &HttpCheck, request: &HttpRequest) -> Result<(String, Option<String>), ProbeFault> {
+async fn ask(way: ProbeWay<'_>, check: &HttpCheck, request: &HttpRequest) -> Result<(String, Option<Cause>), ProbeFault> {
     let message = message(way.address, check, request)?;
     let stream = way.connect().await?;
     match &check.tls {
@@ -98,7 +98,7 @@ fn message(address: SocketAddr, check: &HttpCheck, request: &HttpRequest) -> Res
         message = message.header(name, value);
     }
     let body = Full::from(request.send.clone().unwrap_or_default());
-    message.body(body).map_err(|error| ProbeFault { grade: Grade::NotAsked, what: format!("not asked: {error}") })
+    message.body(body).map_err(ProbeFault::skipped)
 }
 
 async fn judge(response: Response<Incoming>, wanted: &HttpRequest) -> Result<String, ProbeFault> {

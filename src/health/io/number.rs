@@ -6,7 +6,7 @@ use super::{
     way::unable,
 };
 use crate::{
-    health::{hysteresis::Grade, track::Look},
+    health::track::Look,
     model::{FileExpectation, Weight},
 };
 use std::path::Path;
@@ -27,19 +27,18 @@ fn judged(look: Look, path: &str) -> Result<(String, Option<Weight>), ProbeFault
         },
         // What somebody has written by mistake is no word on the server.
         Look::Failed(why) => Err(unable(why)),
-        Look::Passed | Look::NotAsked => {
-            Err(ProbeFault { grade: Grade::NotAsked, what: format!("not asked: {path} was not read") })
-        }
+        Look::Passed | Look::NotAsked => Err(ProbeFault::skipped(format!("{path} was not read"))),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::health::hysteresis::Grade;
 
     #[test]
     fn a_number_is_a_state_and_a_weight() {
-        let said = |number| judged(Look::Number(number), "/x").map_err(|fault| (fault.grade, fault.what));
+        let said = |number| judged(Look::Number(number), "/x").map_err(|fault| (fault.grade, fault.what.to_string()));
         assert_eq!(said(0), Ok(("/x says 0".to_owned(), None)));
         assert_eq!(said(9), Ok(("weight 9".to_owned(), Some(Weight(9)))));
         assert_eq!(said(-1), Err((Grade::Failed, "/x says -1".to_owned())));

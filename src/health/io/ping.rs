@@ -91,10 +91,10 @@ mod tests {
     async fn this_machine_answers_and_an_address_without_a_machine_does_not() {
         let up = ask("127.0.0.1:0".parse().unwrap(), CheckKind::Ping, 2_000).await;
         // Raw sockets need CAP_NET_RAW, which not everybody who runs the tests has.
-        if up.what.contains("not permitted") {
+        if up.what.to_string().contains("not permitted") {
             return;
         }
-        assert_eq!((up.grade, &*up.what), (Grade::Passed, "answered"));
+        assert_eq!((up.grade, &*up.what.to_string()), (Grade::Passed, "answered"));
         // RFC 6666: packets to it are discarded.
         let down = ask("[100::1]:0".parse().unwrap(), CheckKind::Ping, 100).await;
         assert_eq!(down.grade, Grade::Failed, "{}", down.what);

@@ -38,7 +38,7 @@ pub async fn post(webhook: &Webhook, json: String, limit: Duration) -> Result<()
     let deadline = ProbeDeadline { whole: limit, until: Instant::now() + limit };
     let address = address(webhook, deadline).await.map_err(PostError::Later)?;
     let way = ProbeWay { address, source: &ProbeSource::default(), deadline };
-    let status = exchange(way, webhook, json).await.map_err(|fault| PostError::Later(fault.what))?;
+    let status = exchange(way, webhook, json).await.map_err(|fault| PostError::Later(fault.what.to_string()))?;
     match status {
         status if status.is_success() => Ok(()),
         // Of the client's errors these two are no fault of the request (RFC 9110 §15.5.9, RFC 6585 §4).

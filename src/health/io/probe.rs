@@ -1,7 +1,7 @@
 //! One probe of a server, by whatever kind of check.
 
 use super::{
-    deadline::{ProbeDeadline, ProbeFault},
+    deadline::{ProbeDeadline, ProbeFault, passed},
     dialogue::{self, Author, DialogueTls},
     dns, files, grpc, http, number, ping,
     script::ScriptRunner,
@@ -23,6 +23,7 @@ use crate::{
         },
     },
     rules::Target,
+    verdict::Reason,
 };
 use std::net::SocketAddr;
 use tokio::time::Instant;
@@ -33,22 +34,23 @@ pub async fn probe(scripts: &ScriptRunner, target: &Target, address: SocketAddr,
     let deadline = ProbeDeadline { whole: check.timeout, until: started + check.timeout };
     let way = ProbeWay { address, source: &check.source, deadline };
     let mut weight = None;
-    let mut told = |passed: Result<(String, Option<Weight>), ProbeFault>| {
-        passed.map(|(what, told)| {
+    let mut told = |result: Result<(String, Option<Weight>), ProbeFault>| {
+        result.map(|(what, told)| {
             weight = told;
-            what
+            passed(what, None)
         })
     };
+    let plain = |what: String| passed(what, None);
     // Every probe has room for the largest of what is awaited here. So the small kinds alone have their place in it.
     let result = match &check.kind {
-        CheckKind::Tcp => tcp::probe(way).await,
-        CheckKind::Ping => ping::probe(way).await,
+        CheckKind::Tcp => tcp::probe(way).await.map(plain),
+        CheckKind::Ping => ping::probe(way).await.map(plain),
         // The agent beside the server knows of the process.
-        CheckKind::Process(_) => ping::probe(way).await.map(|_| "its machine answers".to_owned()),
+        CheckKind::Process(_) => ping::probe(way).await.map(|_| passed("its machine answers", None)),
         CheckKind::Http(check) => Box::pin(http::probe(way, check)).await,
         CheckKind::Steps(check) => Box::pin(steps(way, check)).await,
         CheckKind::Protocol(check) => Box::pin(protocol(way, check)).await,
-        CheckKind::Dns(check) => Box::pin(dns::probe(way, check)).await,
+        CheckKind::Dns(check) => Box::pin(dns::probe(way, check)).await.map(plain),
         CheckKind::Script { script, args, dynamic_weight } => {
             told(Box::pin(scripts.probe(target, address, script, args, *dynamic_weight, check.timeout)).await)
         }
@@ -60,12 +62,12 @@ pub async fn probe(scripts: &ScriptRunner, target: &Target, address: SocketAddr,
     }
 }
 
-async fn steps(way: ProbeWay<'_>, check: &StepsCheck) -> Result<String, ProbeFault> {
+async fn steps(way: ProbeWay<'_>, check: &StepsCheck) -> Result<Reason, ProbeFault> {
     let tls = check.tls.as_ref().map(|settings| DialogueTls { settings, at_once: !check.upgrades() });
     dialogue::probe(way, Author::ClusterFile, check.transport, tls, &check.steps, None).await
 }
 
-async fn protocol(way: ProbeWay<'_>, check: &ProtocolCheck) -> Result<String, ProbeFault> {
+async fn protocol(way: ProbeWay<'_>, check: &ProtocolCheck) -> Result<Reason, ProbeFault> {
     if check.protocol == AppProtocol::Grpc {
         return grpc::probe(way, check).await;
     }

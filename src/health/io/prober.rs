@@ -11,6 +11,7 @@ use crate::{
     },
     in_path::{Asker, Question, packets::AskedFor},
     rules::Target,
+    verdict::Reason,
 };
 use futures_util::future::join_all;
 use std::{future::Future, time::Duration};
@@ -21,7 +22,7 @@ pub trait Prober: Clone + Send + Sync + 'static {
     fn probe(&self, target: &Target, assignment: &Assignment) -> impl Future<Output = ProbeResult> + Send;
 
     /// Asks a server whose check has passed for what `asked` says, and waits so long for each answer. Returns what is wrong; `None`: nothing is, as far as this node can tell.
-    fn ask_for_vips(&self, asked: &ServerInPath, patience: Duration) -> impl Future<Output = Option<String>> + Send;
+    fn ask_for_vips(&self, asked: &ServerInPath, patience: Duration) -> impl Future<Output = Option<Reason>> + Send;
 }
 
 /// Probes over the network, or has a script do so.
@@ -38,7 +39,7 @@ impl Prober for NetworkProber {
         probe(&self.scripts, target, assignment.address, &assignment.check).await
     }
 
-    async fn ask_for_vips(&self, (server, asked): &ServerInPath, patience: Duration) -> Option<String> {
+    async fn ask_for_vips(&self, (server, asked): &ServerInPath, patience: Duration) -> Option<Reason> {
         let (server, forward) = (*server, asked.forward);
         let ask = |to: AskedFor| self.asker.ask(Question { server, forward, to, patience });
         asked.fault(&join_all(asked.questions(server).into_iter().map(ask)).await)
@@ -74,7 +75,7 @@ pub async fn probe_for<P: Prober>(
         let judged = match fault {
             // Its clients may all be where its answers find them: it stays up, and people are told.
             Some(note) if probed.in_path.as_ref().is_some_and(|(_, in_path)| in_path.returns_to.is_some()) => {
-                ProbeResult { what: format!("{note}; {}", answer.what), ..answer.clone() }
+                ProbeResult { what: [note, answer.what.clone()].into_iter().collect(), ..answer.clone() }
             }
             Some(what) => ProbeResult { grade: Grade::Failed, what, ..answer.clone() },
             None => answer.clone(),

@@ -117,7 +117,7 @@ impl ScriptRunner {
             return Ok((format!("weight {}", weight.0), Some(weight)));
         }
         match judged(ended, &line, limit) {
-            (Grade::Passed, what) => Ok((what, None)),
+            (Grade::Passed, what) => Ok((what.to_string(), None)),
             (grade @ (Grade::Failed | Grade::NotAsked | Grade::Unable), what) => Err(ProbeFault { grade, what }),
         }
     }
@@ -157,7 +157,8 @@ impl ScriptRunner {
 
     async fn judged(&self, subject: ScriptSubject, script: &ScriptName, args: &[String], limit: Duration) -> (Grade, String) {
         let (ended, line) = self.run(subject, script, args, limit).await;
-        judged(ended, &line, limit)
+        let (grade, reason) = judged(ended, &line, limit);
+        (grade, reason.to_string())
     }
 
     /// How the script ended, and its first line.
@@ -276,7 +277,7 @@ mod tests {
     }
 
     fn unable(why: &str) -> Result<String, ProbeFault> {
-        Err(ProbeFault { grade: Grade::Unable, what: why.to_owned() })
+        Err(ProbeFault { grade: Grade::Unable, what: why.into() })
     }
 
     #[tokio::test]

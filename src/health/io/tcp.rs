@@ -20,11 +20,11 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let answer = ask(address, CheckKind::Tcp, 10_000).await;
-        assert_eq!((answer.grade, answer.what.as_str()), (Grade::Passed, "connected"));
+        assert_eq!((answer.grade, answer.what.to_string().as_str()), (Grade::Passed, "connected"));
         // Bound by who does not listen, so that no other test takes the port.
         let silent = TcpSocket::new_v4().unwrap();
         silent.bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let answer = ask(silent.local_addr().unwrap(), CheckKind::Tcp, 10_000).await;
-        assert_eq!((answer.grade, answer.reason().as_str()), (Grade::Failed, "connection refused"));
+        assert_eq!((answer.grade, answer.reason().to_string().as_str()), (Grade::Failed, "connection refused"));
     }
 }

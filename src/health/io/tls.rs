@@ -5,7 +5,10 @@ use super::{
     files,
     way::{ProbeWay, unable},
 };
-use crate::{health::certificate::note, model::check::tls::TlsCheck};
+use crate::{
+    model::check::tls::TlsCheck,
+    verdict::{Cause, CertificateEnd},
+};
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
     client::{
@@ -130,7 +133,7 @@ pub(super) async fn start<S: AsyncRead + AsyncWrite + Unpin>(
     tls: &TlsCheck,
     protocol: Option<&str>,
     way: &ProbeWay<'_>,
-) -> Result<(TlsStream<S>, Option<String>), ProbeFault> {
+) -> Result<(TlsStream<S>, Option<Cause>), ProbeFault> {
     let mut config = config(tls, way.deadline).await?;
     config.alpn_protocols = protocol.iter().map(|protocol| protocol.as_bytes().to_vec()).collect();
     let name = match &tls.server_name {
@@ -183,12 +186,12 @@ fn wrong(path: &str, error: &impl fmt::Display) -> ProbeFault {
     unable(format!("{path} on this node cannot be used: {error}"))
 }
 
-fn ends_soon(certificate: &CertificateDer<'_>, tls: &TlsCheck) -> Option<String> {
+fn ends_soon(certificate: &CertificateDer<'_>, tls: &TlsCheck) -> Option<Cause> {
     let limit = tls.expiry?;
     let (_, certificate) = parse_x509_certificate(certificate).ok()?;
     match certificate.validity().time_to_expiration() {
-        None => Some(note(None)),
-        Some(left) if left < limit => Some(note(Some(left.whole_days()))),
+        None => Some(Cause::Certificate(CertificateEnd::Invalid)),
+        Some(left) if left < limit => Some(Cause::Certificate(CertificateEnd::InDays(left.whole_days()))),
         Some(_) => None,
     }
 }

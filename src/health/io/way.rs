@@ -77,7 +77,7 @@ impl ProbeWay<'_> {
 
 /// A fault of this node that only an operator can mend.
 pub(super) fn unable(what: String) -> ProbeFault {
-    ProbeFault { grade: Grade::Unable, what }
+    ProbeFault { grade: Grade::Unable, what: what.into() }
 }
 
 fn here(error: &Error, what: &str) -> ProbeFault {
@@ -90,7 +90,7 @@ async fn own_address(wanted: &ProbeAddress, deadline: ProbeDeadline) -> Result<I
     }
     let listing = async {
         let listed = async { Addresses::open()?.list().await };
-        listed.await.map_err(|error| ProbeFault { grade: Grade::NotAsked, what: format!("not asked: {error}") })
+        listed.await.map_err(ProbeFault::skipped)
     };
     let installed = deadline.with("looking for the own address", listing).await?;
     // VIPs come and go, and answers to them may reach another node.
@@ -137,10 +137,15 @@ mod tests {
         match way(server, &source).socket(Type::DGRAM, Protocol::UDP).await {
             Ok(socket) => assert_eq!((socket.mark().unwrap(), socket.device().unwrap()), (7, Some(b"lo".to_vec()))),
             // A user may not mark packets; the agent may.
-            Err(fault) => assert!(fault.grade == Grade::Unable && fault.what.starts_with("probes cannot "), "{fault:?}"),
+            Err(fault) => {
+                assert!(fault.grade == Grade::Unable && fault.what.to_string().starts_with("probes cannot "), "{fault:?}")
+            }
         }
         let source = ProbeSource { interface: Some("none0".to_owned()), ..ProbeSource::default() };
         let fault = way(server, &source).socket(Type::STREAM, Protocol::TCP).await.unwrap_err();
-        assert!(fault.grade == Grade::Unable && fault.what.starts_with("probes cannot leave by none0: "), "{fault:?}");
+        assert!(
+            fault.grade == Grade::Unable && fault.what.to_string().starts_with("probes cannot leave by none0: "),
+            "{fault:?}"
+        );
     }
 }

@@ -21,7 +21,7 @@ fn assignment(interval: Duration) -> Assignment {
 }
 
 fn answer(grade: Grade, what: &str, took_ms: u64) -> ProbeResult {
-    ProbeResult { grade, what: what.to_owned(), weight: None, took: Duration::from_millis(took_ms) }
+    ProbeResult { grade, what: what.into(), weight: None, took: Duration::from_millis(took_ms) }
 }
 
 /// An observer and the time, in milliseconds.

@@ -45,16 +45,14 @@ impl Prober for Server {
         self.asked.fetch_add(1, Ordering::Relaxed);
         sleep(Duration::from_millis(1)).await;
         match self.crashed.load(Ordering::Relaxed) {
-            false => ProbeResult { grade: Grade::Passed, what: "200".to_owned(), weight: None, took: Duration::from_millis(1) },
-            true => {
-                ProbeResult { grade: Grade::Failed, what: "connection refused".to_owned(), weight: None, took: Duration::ZERO }
-            }
+            false => ProbeResult { grade: Grade::Passed, what: "200".into(), weight: None, took: Duration::from_millis(1) },
+            true => ProbeResult { grade: Grade::Failed, what: "connection refused".into(), weight: None, took: Duration::ZERO },
         }
     }
 
     /// It has no VIP but those with port 80.
-    async fn ask_for_vips(&self, (_, asked): &ServerInPath, _: Duration) -> Option<String> {
-        asked.vips.iter().any(|vip| matches!(vip, AskedFor::Connection(to) if to.port() != 80)).then(|| "no answer".to_owned())
+    async fn ask_for_vips(&self, (_, asked): &ServerInPath, _: Duration) -> Option<crate::verdict::Reason> {
+        asked.vips.iter().any(|vip| matches!(vip, AskedFor::Connection(to) if to.port() != 80)).then(|| "no answer".into())
     }
 }
 
@@ -285,10 +283,10 @@ struct OnePort;
 impl Prober for OnePort {
     async fn probe(&self, _: &Target, asked: &Assignment) -> ProbeResult {
         let grade = if asked.address.port() == 1 { Grade::Passed } else { Grade::Failed };
-        ProbeResult { grade, what: "by its port".to_owned(), weight: None, took: Duration::ZERO }
+        ProbeResult { grade, what: "by its port".into(), weight: None, took: Duration::ZERO }
     }
 
-    async fn ask_for_vips(&self, _: &ServerInPath, _: Duration) -> Option<String> {
+    async fn ask_for_vips(&self, _: &ServerInPath, _: Duration) -> Option<crate::verdict::Reason> {
         None
     }
 }
@@ -304,7 +302,7 @@ async fn a_server_that_fails_one_of_its_checks_is_down_until_that_check_is_gone(
     let node = Node::start(OnePort, by(both), Instant::now(), Duration::ZERO);
     sleep(Duration::from_secs(5)).await;
     let said = node.said.borrow()[&target("r1")].clone();
-    assert_eq!((said.seen, said.reason.as_str(), said.fingerprint), (Finding::Down, "check 2 (tcp): by its port", 3));
+    assert_eq!((said.seen, said.reason.to_string().as_str(), said.fingerprint), (Finding::Down, "check 2 (tcp): by its port", 3));
     node.inputs.send_replace(by(assignment("r1", 0)));
     sleep(Duration::from_secs(5)).await;
     assert_eq!(node.seen("r1"), Some(Finding::Up));
@@ -326,10 +324,10 @@ impl Prober for SilentButOne {
         self.most.fetch_max(self.under_way.fetch_add(1, Ordering::Relaxed) + 1, Ordering::Relaxed);
         sleep(assignment.check.timeout).await;
         self.under_way.fetch_sub(1, Ordering::Relaxed);
-        ProbeResult { grade: Grade::Failed, what: "timeout".to_owned(), weight: None, took: assignment.check.timeout }
+        ProbeResult { grade: Grade::Failed, what: "timeout".into(), weight: None, took: assignment.check.timeout }
     }
 
-    async fn ask_for_vips(&self, _: &ServerInPath, _: Duration) -> Option<String> {
+    async fn ask_for_vips(&self, _: &ServerInPath, _: Duration) -> Option<crate::verdict::Reason> {
         None
     }
 }
@@ -372,10 +370,10 @@ impl Prober for Chatty {
     async fn probe(&self, _: &Target, _: &Assignment) -> ProbeResult {
         let number = self.0.fetch_add(1, Ordering::Relaxed);
         sleep(Duration::from_millis(number as u64 % 500)).await;
-        ProbeResult { grade: Grade::Passed, what: format!("answer {number}"), weight: None, took: Duration::ZERO }
+        ProbeResult { grade: Grade::Passed, what: format!("answer {number}").into(), weight: None, took: Duration::ZERO }
     }
 
-    async fn ask_for_vips(&self, _: &ServerInPath, _: Duration) -> Option<String> {
+    async fn ask_for_vips(&self, _: &ServerInPath, _: Duration) -> Option<crate::verdict::Reason> {
         None
     }
 }

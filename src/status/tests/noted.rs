@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::{
-    health::{certificate::note, in_path::NO_WAY_BACK},
     model::{CheckKind, ForwardMethod},
+    verdict::{Cause, CertificateEnd},
 };
 use std::time::Duration;
 
@@ -18,10 +18,10 @@ fn certificates_that_end_sooner_than_their_check_allows_are_a_problem() {
     let said = |world: &mut World, observer: &str, days| {
         world.says(observer, Sight::Up, 0);
         let observation = world.node(observer).observations.get_mut(&target("http", "r1")).unwrap();
-        observation.reason = format!("200; {} in 3 ms", note(days)).into();
+        observation.reason = Cause::Certificate(CertificateEnd::InDays(days)).into();
     };
-    said(&mut world, "d1", Some(12));
-    said(&mut world, "d2", Some(12));
+    said(&mut world, "d1", 12);
+    said(&mut world, "d2", 12);
     assert_eq!(world.problems(), ["service http: the certificate of r1 ends in 12 days"]);
     service(&mut world.state.rules).check.as_mut().unwrap().port = Some(8443);
     assert_eq!(world.problems(), [""; 0], "that was another port's");
@@ -33,7 +33,7 @@ fn answers_that_do_not_come_back_are_a_problem_while_the_holder_says_so() {
     server_of(&mut world.state.rules, "r1").forward = ForwardMethod::Nat;
     world.says("d1", Sight::Up, 0);
     assert_eq!(world.problems(), [""; 0]);
-    world.node("d1").observations.get_mut(&target("http", "r1")).unwrap().reason = format!("{NO_WAY_BACK}; 200 in 3 ms").into();
+    world.node("d1").observations.get_mut(&target("http", "r1")).unwrap().reason = Cause::NoReturnPath.into();
     let problems = world.problems();
     let begins = "service http: answers of r1 to other networks do not come back through the director: ";
     assert!(problems.len() == 1 && problems[0].starts_with(begins), "{problems:?}");

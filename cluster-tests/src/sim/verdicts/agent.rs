@@ -275,7 +275,7 @@ impl Watched {
             let weight = check.kind.tells_weight().then_some(Weight(server.weight));
             let what = weight.map_or("connected".to_owned(), |weight| format!("weight {}", weight.0));
             let took = Duration::from_millis(around.dice.between(1, ANSWER));
-            ProbeResult { grade: Grade::Passed, what, weight, took }
+            ProbeResult { grade: Grade::Passed, what: what.into(), weight, took }
         } else if around.dice.chance(500) {
             failed("refused", Duration::from_millis(1))
         } else {
@@ -285,7 +285,7 @@ impl Watched {
 }
 
 fn failed(what: &str, took: Duration) -> ProbeResult {
-    ProbeResult { grade: Grade::Failed, what: what.to_owned(), weight: None, took }
+    ProbeResult { grade: Grade::Failed, what: what.into(), weight: None, took }
 }
 
 fn millis(duration: Duration) -> Millis {

@@ -77,7 +77,7 @@ fn expect(pattern: &str) -> Step {
 
 async fn result(address: SocketAddr, kind: CheckKind) -> (Grade, String) {
     let answer = ask(address, kind, 10_000).await;
-    (answer.grade, answer.what)
+    (answer.grade, answer.what.to_string())
 }
 
 /// Recorded from the servers of Debian 12: Postfix 3.7, Dovecot 2.3, vsftpd 3.0, Leafnode 1.12, Redis 7.0, OpenLDAP 2.5, MariaDB 10.11, PostgreSQL 15.
@@ -195,7 +195,7 @@ async fn hostile_answers_end_at_the_timeout_or_the_bound() {
     let answer = ask(address, steps(vec![expect("^220 ")]), 200).await;
     assert!(
         answer.grade == Failed
-            && answer.what.starts_with("timeout after 200 ms while waiting for \"^220 \"; the answer so far is \"2"),
+            && answer.what.to_string().starts_with("timeout after 200 ms while waiting for \"^220 \"; the answer so far is \"2"),
         "{}",
         answer.what
     );
@@ -216,7 +216,7 @@ async fn hostile_answers_end_at_the_timeout_or_the_bound() {
     let notices = |mut stream: TcpStream| async move { while stream.write_all(&b"N\0\0\0\x04".repeat(1000)).await.is_ok() {} };
     let (address, _server) = serve(notices).await;
     let answer = ask(address, protocol(AppProtocol::Postgresql), 200).await;
-    assert!(answer.grade == Failed && answer.what.starts_with("timeout after 200 ms"), "{}", answer.what);
+    assert!(answer.grade == Failed && answer.what.to_string().starts_with("timeout after 200 ms"), "{}", answer.what);
     assert!(answer.took < Duration::from_secs(2), "{:?}", answer.took);
 
     let (address, _server) = serve(|stream| async move { drop(stream) }).await;
@@ -257,7 +257,7 @@ async fn by_udp_a_closed_port_is_told_and_silence_passes_where_no_answer_is_want
     let server = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let address = server.local_addr().unwrap();
     let silent = ask(address, udp(Vec::new()), 100).await;
-    assert_eq!((silent.grade, &*silent.what), (Passed, "not refused"));
+    assert_eq!((silent.grade, &*silent.what.to_string()), (Passed, "not refused"));
     let answering = async {
         let mut bytes = [0; 9];
         loop {
@@ -357,7 +357,7 @@ async fn steps_by_tcp_speak_tls_from_the_start_or_from_their_step_on() {
     })
     .await;
     let answer = ask(address, with_tls(Vec::new()), 200).await;
-    assert_eq!((answer.grade, &*answer.what), (Failed, "timeout after 200 ms in TLS handshake"));
+    assert_eq!((answer.grade, &*answer.what.to_string()), (Failed, "timeout after 200 ms in TLS handshake"));
 }
 
 #[tokio::test]
@@ -370,6 +370,6 @@ async fn an_http_answer_that_comes_drip_by_drip_ends_at_the_timeout() {
         })
         .await;
         let answer = ask(address, CheckKind::Http(HttpRequest::get("/").into()), 200).await;
-        assert_eq!((answer.grade, answer.what), (Failed, format!("timeout after 200 ms in {step}")));
+        assert_eq!((answer.grade, answer.what.to_string()), (Failed, format!("timeout after 200 ms in {step}")));
     }
 }

@@ -74,7 +74,7 @@ async fn by_tcp(cut: usize) -> SocketAddr {
 async fn result(address: SocketAddr, transport: Transport, name: &str, wanted: Option<&str>) -> (Grade, String) {
     let (name, record, wanted) = (name.to_owned(), "A".to_owned(), wanted.map(str::to_owned));
     let answer = ask(address, CheckKind::Dns(DnsCheck { transport, name, record, answer: wanted }), 10_000).await;
-    (answer.grade, answer.what)
+    (answer.grade, answer.what.to_string())
 }
 
 #[tokio::test]

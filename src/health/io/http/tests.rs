@@ -55,7 +55,7 @@ async fn ask(address: SocketAddr, host: Option<&str>, timeout_ms: u64) -> (Grade
     let status = vec![StatusRange { first: 200, last: 299 }, StatusRange { first: 301, last: 301 }];
     let request = HttpRequest { host: host.map(str::to_owned), status, ..HttpRequest::get("/up?x=1") };
     let answer = tests::ask(address, CheckKind::Http(request.into()), timeout_ms).await;
-    (answer.grade, answer.what)
+    (answer.grade, answer.what.to_string())
 }
 
 #[tokio::test]

@@ -114,7 +114,7 @@ impl Drop for Pki {
 async fn result(address: SocketAddr, tls: TlsCheck, timeout_ms: u64) -> (Grade, String) {
     let check = HttpCheck { tls: Some(tls), ..HttpRequest::get("/").into() };
     let answer = ask(address, CheckKind::Http(check), timeout_ms).await;
-    (answer.grade, answer.what)
+    (answer.grade, answer.what.to_string())
 }
 
 #[tokio::test]

@@ -33,7 +33,7 @@ const PAGE: &str = "HTTP/1.1 200 OK\r\nContent-Length: 10\r\n\r\nall is up\n";
 
 async fn result(address: SocketAddr, kind: CheckKind) -> (Grade, String) {
     let answer = ask(address, kind, 10_000).await;
-    (answer.grade, answer.what)
+    (answer.grade, answer.what.to_string())
 }
 
 #[tokio::test]
