@@ -1,6 +1,7 @@
 //! The trait [`DataPlane`]: reads the kernel, and carries out steps in it.
 
 use super::{
+    hash_order::HashedServices,
     state::{IpvsService, KernelState, ServiceKey},
     step::{IpvsStep, Step},
 };
@@ -174,6 +175,13 @@ pub trait DataPlane: Send + 'static {
     /// Carries out the steps in the given order, goes on after failures, and returns the steps that were not done. A step that depends on a failed one
     /// (see [`Step::is_voided_by`]) is not tried. Not cancel-safe: let it finish, its waits have deadlines.
     fn execute(&mut self, steps: &[Step]) -> impl Future<Output = Vec<StepFailure>> + Send;
+
+    /// Makes the hash tables of these services independent of this director's history; see
+    /// [`hash_order`](super::hash_order). It changes nothing that [`DataPlane::observe`] reports.
+    /// Not cancel-safe.
+    fn settle_hashing(&mut self, _hashed: &HashedServices) -> impl Future<Output = Result<(), StepError>> + Send {
+        async { Ok(()) }
+    }
 }
 
 /// The failure, if there is one, that voids `step`.

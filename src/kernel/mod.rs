@@ -6,6 +6,7 @@ mod data_plane;
 mod fake;
 mod family;
 pub mod fence;
+pub mod hash_order;
 pub mod io;
 pub mod listing;
 pub mod own_address;

@@ -8,6 +8,7 @@ mod desired;
 mod differences;
 #[cfg(test)]
 mod fixture;
+mod hashed;
 mod in_place;
 mod io;
 mod news_task;

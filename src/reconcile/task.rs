@@ -4,6 +4,7 @@
 use super::{
     Owned, ReconcileInputs, ReconcileNews, ReconcileReport,
     desired::{Desired, KnownServices},
+    hashed::hashed,
     in_place::in_place,
     own_decisions::own_decisions,
     pass_log::PassLog,
@@ -285,6 +286,7 @@ impl<P: DataPlane> Reconciler<P> {
         let failed = self.execute(&steps).await;
         let has_failed = !failed.is_empty();
         failures.extend(failed);
+        problems.extend(self.plane.settle_hashing(&hashed(&inputs.state, &wanted)).await.err().map(|error| error.to_string()));
         let is_done = |step: &&Step| !failures.iter().any(|failure| failure.step == **step);
         self.report.hearings += steps.iter().filter(|step| step.begins_to_hear()).filter(is_done).count();
         let after = match unchanged {
@@ -376,9 +378,6 @@ impl<P: DataPlane> Reconciler<P> {
         // What the kernel refuses is missing still: nobody else has taken it away.
         let others: Vec<&Step> = steps.iter().filter(|step| !self.refused.has(step)).collect();
         self.log.steps(&mut self.report, &others, observed, drifted, now);
-        for step in steps {
-            trace!(%step, "next step");
-        }
     }
 
     /// What left the rules, and of which the kernel has no trace any more, is no longer ours.

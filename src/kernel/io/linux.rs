@@ -2,13 +2,13 @@
 
 use super::{
     address::{AddressError, Addresses, InstalledAddress, LOOPBACK},
-    ipvs::{Ipvs, LEAST_SLICE, PROC_FILE, Slices, Summary, size},
+    ipvs::{HashTables, Ipvs, LEAST_SLICE, PROC_FILE, Slices, Summary, size},
     settings::Settings,
 };
 use crate::base::{errors::with_sources, shared::Shared};
 use crate::kernel::{
     AddressStep, DataPlane, DataPlaneError, IpvsService, IpvsStep, IpvsUse, KernelState, QuickLook, ReplyRoute, RouteStep,
-    ServiceKey, SettingStep, Step, StepError, StepFailure, data_plane::voided,
+    ServiceKey, SettingStep, Step, StepError, StepFailure, data_plane::voided, hash_order::HashedServices,
 };
 use crate::model::tables::fill;
 use std::{
@@ -37,6 +37,7 @@ pub struct Linux {
     looked_around: Option<Surroundings>,
     /// Which services the next quick look reads whole.
     slices: Slices,
+    hash_tables: HashTables,
 }
 
 /// All services with their destinations. Whoever was given them shares them.
@@ -71,6 +72,7 @@ impl Linux {
             around: None,
             looked_around: None,
             slices: Slices::default(),
+            hash_tables: HashTables::default(),
         })
     }
 
@@ -91,7 +93,7 @@ impl Linux {
             }
         }
         drop(known);
-        let is_same = is_alike && changed.is_empty();
+        let is_same = is_alike && changed.is_empty() && !self.hash_tables.is_pending(&self.ipvs);
         // Nothing is waited for from here on: a look that is broken off changes nothing of what is known. The text is remembered as it was read, also
         // where the tables do not confirm it: the same services are not in doubt again and again.
         (self.summary, self.slices) = (summary, slices);
@@ -187,6 +189,17 @@ impl DataPlane for Linux {
         self.compare().await.unwrap_or(QuickLook::Unknown)
     }
 
+    async fn settle_hashing(&mut self, hashed: &HashedServices) -> Result<(), StepError> {
+        let tables = self.known.clone().unwrap_or_default();
+        let failures = self.hash_tables.settle(&mut self.ipvs, hashed, &tables).await;
+        let failures = failures.map_err(|error| StepError::Failed(with_sources(&error)))?;
+        if failures.is_empty() {
+            return Ok(());
+        }
+        self.known = None;
+        Err(StepError::Failed(StepFailure::summary(&failures)))
+    }
+
     async fn execute(&mut self, steps: &[Step]) -> Vec<StepFailure> {
         let mut failures = Vec::new();
         let mut rest = steps;
@@ -205,6 +218,7 @@ impl DataPlane for Linux {
                     let run: Vec<&IpvsStep> = std::iter::once(first).chain(after.iter().map_while(Step::ipvs)).collect();
                     rest = &after[run.len() - 1..];
                     let failed = self.ipvs.change(&run).await;
+                    self.hash_tables.note(&run);
                     self.known = self.known.take().and_then(|known| changed(known, &run, &failed));
                     if let Some(known) = &self.known {
                         self.summary.follow(known, run.iter().map(|step| *step.service()).collect()).await;

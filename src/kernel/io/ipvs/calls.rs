@@ -7,10 +7,19 @@ use super::{
 };
 use crate::{
     base::errors::with_sources,
-    kernel::{DataPlaneError, Dest, DestKey, IpvsService, IpvsStep, IpvsUse, ServiceKey, ServiceOptions, StepError, StepFailure},
+    kernel::{
+        DataPlaneError, Dest, DestKey, IpvsService, IpvsStep, IpvsUse, ServiceKey, ServiceOptions, StepError, StepFailure,
+        hash_order::depends_on_order,
+    },
     model::network::MODULE_PACKAGES,
 };
-use std::{collections::BTreeMap, io, path::Path, process::Stdio, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    path::Path,
+    process::Stdio,
+    time::Duration,
+};
 use tokio::{process::Command, time::timeout};
 
 /// How often a table that changes meanwhile is read again.
@@ -30,6 +39,8 @@ pub struct Ipvs {
     /// An idle socket and the family's number. Taken out while in use: a cancelled or failed call leaves none behind.
     idle: Option<(Socket, u16)>,
     modprobe: Option<String>,
+    /// Hashed services whose destinations a read has found out of order.
+    pub(super) unordered: BTreeSet<ServiceKey>,
 }
 
 /// What the kernel says of its IPVS.
@@ -63,7 +74,7 @@ impl Ipvs {
         };
         let Some((mut socket, family)) = connected else { return Ok(Tables::default()) };
         for _ in 0..DUMP_ATTEMPTS {
-            if let Some(tables) = read_tables(&mut socket, family, ipvs).await? {
+            if let Some(tables) = read_tables(&mut socket, family, ipvs, &mut self.unordered).await? {
                 self.idle = Some((socket, family));
                 return Ok(tables);
             }
@@ -77,13 +88,22 @@ impl Ipvs {
         let service = match socket.ask(&wire::get_service(family, key), wire::read_service).await? {
             Ok(Some(Listed::Service(_, options))) => {
                 let dests = read_dests(&mut socket, family, key).await?.ok_or(DataPlaneError::Unsteady(1))?;
-                Some(IpvsService { options, dests })
+                self.unordered.extend(is_unordered(&options, &dests).then_some(*key));
+                Some(IpvsService { options, dests: dests.into_iter().collect() })
             }
             Ok(Some(Listed::Other) | None) | Err(KernelRefusal { errno: libc::ESRCH | libc::EAFNOSUPPORT, .. }) => None,
             Err(refusal) => return Err(refused("read a service")(refusal)),
         };
         self.idle = Some((socket, family));
         Ok(service)
+    }
+
+    /// The destinations of one service in the order of the kernel's list.
+    pub(super) async fn dests_in_order(&mut self, key: &ServiceKey) -> Result<Vec<(DestKey, Dest)>, DataPlaneError> {
+        let (mut socket, family) = self.connect().await?;
+        let dests = read_dests(&mut socket, family, key).await?.ok_or(DataPlaneError::Unsteady(1))?;
+        self.idle = Some((socket, family));
+        Ok(dests)
     }
 
     /// Carries out IPVS steps, in order, past failures.
@@ -156,7 +176,12 @@ async fn resolve(socket: &mut Socket) -> Result<Option<u16>, DataPlaneError> {
 }
 
 /// `None` when a table changed meanwhile.
-async fn read_tables(socket: &mut Socket, family: u16, ipvs: IpvsUse) -> Result<Option<Tables>, DataPlaneError> {
+async fn read_tables(
+    socket: &mut Socket,
+    family: u16,
+    ipvs: IpvsUse,
+    unordered: &mut BTreeSet<ServiceKey>,
+) -> Result<Option<Tables>, DataPlaneError> {
     let mut services = Tables::new();
     let request = wire::dump_services(family);
     let dumped = socket.dump(&request, |payload| {
@@ -174,9 +199,14 @@ async fn read_tables(socket: &mut Socket, family: u16, ipvs: IpvsUse) -> Result<
     }
     for (key, service) in &mut services {
         let Some(dests) = read_dests(socket, family, key).await? else { return Ok(None) };
-        service.dests = dests;
+        unordered.extend(is_unordered(&service.options, &dests).then_some(*key));
+        service.dests = dests.into_iter().collect();
     }
     Ok(Some(services))
+}
+
+fn is_unordered(options: &ServiceOptions, dests: &[(DestKey, Dest)]) -> bool {
+    depends_on_order(&options.scheduler) && !dests.is_sorted_by(|(one, _), (next, _)| one > next)
 }
 
 /// The destinations of one service, none if it is gone by now. `None` when they changed meanwhile.
@@ -184,13 +214,12 @@ async fn read_dests(
     socket: &mut Socket,
     family: u16,
     service: &ServiceKey,
-) -> Result<Option<BTreeMap<DestKey, Dest>>, DataPlaneError> {
-    let mut dests = BTreeMap::new();
+) -> Result<Option<Vec<(DestKey, Dest)>>, DataPlaneError> {
+    let mut dests = Vec::new();
     // One service at a time: while a socket has a dump under way the kernel refuses the next one (EBUSY), so that these requests cannot be sent together.
     let request = wire::dump_dests(family, service);
     let dumped = socket.dump(&request, |payload| {
-        let (dest, properties) = wire::read_dest(payload, service)?;
-        dests.insert(dest, properties);
+        dests.push(wire::read_dest(payload, service)?);
         Ok(())
     });
     let dumped = dumped.await?;

@@ -1,0 +1,118 @@
+//! Brings services with a hash scheduler into their canonical state without ending connections.
+//!
+//! A destination changes its place only by removal and insertion. The kernel revives the removed
+//! object from its trash, so its connections stay bound to it, unless `expire_nodest_conn` ends
+//! them in between. That sysctl is therefore off while destinations move.
+
+use super::calls::Ipvs;
+use crate::kernel::{
+    DataPlaneError, Dest, DestKey, IpvsService, IpvsStep, ServiceKey, StepFailure,
+    hash_order::{HashedServices, to_reinsert},
+};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    time::Duration,
+};
+use tokio::time::Instant;
+
+const EXPIRE_NODEST: &str = "/proc/sys/net/ipv4/vs/expire_nodest_conn";
+/// After a removal the kernel sweeps its table for connections without a destination. The sweep
+/// would also end those of a destination that is just moving.
+const SWEEP: Duration = Duration::from_millis(300);
+
+/// Tracks the services whose hash tables may differ from those of other directors.
+#[derive(Default)]
+pub struct HashTables {
+    /// Their order must be read again.
+    suspect: BTreeSet<ServiceKey>,
+    /// The weights that `mh` is known to remember for destinations of weight 0.
+    remembered: BTreeMap<(ServiceKey, DestKey), u32>,
+    last_removal: Option<Instant>,
+}
+
+impl HashTables {
+    /// Notes changes of the tables.
+    pub fn note(&mut self, steps: &[&IpvsStep]) {
+        for step in steps {
+            match step {
+                IpvsStep::AddDest(key, dest, _) | IpvsStep::EditDest(key, dest, _) => {
+                    self.remembered.remove(&(*key, *dest));
+                    self.suspect.extend(matches!(step, IpvsStep::AddDest(..)).then_some(*key));
+                }
+                IpvsStep::EditService(key, _) => self.suspect.extend([*key]),
+                IpvsStep::RemoveDest(..) | IpvsStep::RemoveService(_) => self.last_removal = Some(Instant::now()),
+                IpvsStep::AddService(..) => {}
+            }
+        }
+    }
+
+    /// Whether work was put off, so that [`HashTables::settle`] is due again.
+    pub fn is_pending(&self, ipvs: &Ipvs) -> bool {
+        !self.suspect.is_empty() || !ipvs.unordered.is_empty()
+    }
+
+    /// Makes these services canonical. `tables` is the kernel's present state.
+    pub async fn settle(
+        &mut self,
+        ipvs: &mut Ipvs,
+        hashed: &HashedServices,
+        tables: &BTreeMap<ServiceKey, IpvsService>,
+    ) -> Result<Vec<StepFailure>, DataPlaneError> {
+        self.suspect.append(&mut ipvs.unordered);
+        self.suspect.retain(|key| hashed.contains_key(key));
+        let mut failures = self.reset_weights(ipvs, hashed, tables).await;
+        if self.last_removal.is_some_and(|at| at.elapsed() < SWEEP) {
+            return Ok(failures);
+        }
+        let mut steps = Vec::new();
+        for key in &self.suspect {
+            let listed = ipvs.dests_in_order(key).await?;
+            let order: Vec<DestKey> = listed.iter().map(|(dest, _)| *dest).collect();
+            let properties: BTreeMap<DestKey, Dest> = listed.into_iter().collect();
+            for dest in to_reinsert(&order) {
+                let is = properties[&dest];
+                steps.extend([IpvsStep::RemoveDest(*key, dest, is), IpvsStep::AddDest(*key, dest, is)]);
+            }
+        }
+        if !steps.is_empty() {
+            failures.extend(keeping_connections(ipvs, &steps).await?);
+            tracing::info!(moved = steps.len() / 2, "restored the order of servers for hash schedulers");
+        }
+        self.suspect.clear();
+        Ok(failures)
+    }
+
+    /// Gives each destination of weight 0 its configured weight for a moment.
+    async fn reset_weights(
+        &mut self,
+        ipvs: &mut Ipvs,
+        hashed: &HashedServices,
+        tables: &BTreeMap<ServiceKey, IpvsService>,
+    ) -> Vec<StepFailure> {
+        let idle = hashed.iter().flat_map(|(key, weights)| weights.iter().map(|(dest, weight)| ((*key, *dest), *weight)));
+        let wanted: BTreeMap<(ServiceKey, DestKey), u32> = idle.collect();
+        let mut steps = Vec::new();
+        for (&(key, dest), &weight) in wanted.iter().filter(|(at, weight)| self.remembered.get(at) != Some(weight)) {
+            if let Some(is) = tables.get(&key).and_then(|service| service.dests.get(&dest)) {
+                steps.extend([IpvsStep::EditDest(key, dest, Dest { weight, ..*is }), IpvsStep::EditDest(key, dest, *is)]);
+            }
+        }
+        self.remembered = wanted;
+        if steps.is_empty() { Vec::new() } else { ipvs.change(&steps.iter().collect::<Vec<_>>()).await }
+    }
+}
+
+async fn keeping_connections(ipvs: &mut Ipvs, steps: &[IpvsStep]) -> Result<Vec<StepFailure>, DataPlaneError> {
+    let failed = |doing| move |source| DataPlaneError::File { doing, path: EXPIRE_NODEST.into(), source };
+    let former = fs::read_to_string(EXPIRE_NODEST).map_err(failed("read"))?;
+    let expires = former.trim() != "0";
+    if expires {
+        fs::write(EXPIRE_NODEST, "0").map_err(failed("write"))?;
+    }
+    let failures = ipvs.change(&steps.iter().collect::<Vec<_>>()).await;
+    if expires {
+        fs::write(EXPIRE_NODEST, former).map_err(failed("write"))?;
+    }
+    Ok(failures)
+}
