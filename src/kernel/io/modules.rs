@@ -3,6 +3,9 @@
 use crate::model::{PersistenceEngine, Scheduler, Tunnel};
 use std::{collections::BTreeSet, fs, path::PathBuf, time::SystemTime};
 
+/// The systemd unit hides `/lib/modules`, and mounts the running kernel's directory here.
+const UNDER_UNIT: &str = "/run/lvs-agent-modules";
+
 /// See the file's first line. Looks again only when the list of modules has changed, as it does when a package brings some.
 #[derive(Debug, Default)]
 pub struct Modules {
@@ -15,6 +18,7 @@ impl Modules {
     /// modules has everything or nothing.
     pub fn missing(&mut self) -> &BTreeSet<String> {
         let folder = PathBuf::from("/lib/modules").join(&*rustix::system::uname().release().to_string_lossy());
+        let folder = if folder.is_dir() { folder } else { UNDER_UNIT.into() };
         let list = folder.join("modules.dep");
         let listed = fs::metadata(&list).and_then(|found| found.modified()).ok();
         if listed != self.listed {
