@@ -25,6 +25,6 @@ pub use family::Family;
 pub use route::ReplyRoute;
 pub use state::{Dest, DestKey, Forward, IpvsService, KernelState, ServiceKey, ServiceOptions};
 pub use step::{AddressStep, IpvsStep, RouteStep, SettingStep, Step};
-pub use sync_daemon::{STOPPED, SyncDaemon};
+pub use sync_daemon::{OUTDATED, STOPPED, SyncDaemon};
 pub use sync_message::SyncedConnection;
 pub use vip_way::VipWay;

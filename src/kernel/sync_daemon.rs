@@ -2,10 +2,18 @@
 
 use crate::model::ConnectionSync;
 use serde::{Deserialize, Serialize};
-use std::{fmt, net::SocketAddr, str::FromStr};
+use std::{
+    fmt,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    str::FromStr,
+};
 
 /// The value of its setting while none runs.
 pub const STOPPED: &str = "stopped";
+/// Ends the value of a daemon whose interface or start-up settings have changed since its start.
+pub const OUTDATED: &str = " (outdated)";
+/// The group of the private daemon; see [`SyncDaemon::private`].
+const PRIVATE_GROUP: IpAddr = IpAddr::V4(Ipv4Addr::new(239, 255, 76, 86));
 
 /// A daemon that tells connections to other directors, or hears of them (`ipvsadm --start-daemon`).
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -30,6 +38,18 @@ impl SyncDaemon {
         let ConnectionSync { interface: _, id, group, port, ttl, max_bytes } = *sync;
         let (interface, id, group) = (interface.to_owned(), id.into(), SocketAddr::new(group, port));
         Self { is_master, interface, id, max_bytes, group, ttl }
+    }
+
+    /// A backup daemon on `lo`, which no other machine can reach. A sync daemon is the only way to
+    /// insert connections, so a director without `[ipvs.sync]` runs this one during a move.
+    pub fn private(id: u8, port: u16) -> Self {
+        let group = SocketAddr::new(PRIVATE_GROUP, port);
+        Self { is_master: false, interface: "lo".to_owned(), id: id.into(), max_bytes: 1472, group, ttl: 1 }
+    }
+
+    /// Whether it came from [`SyncDaemon::private`].
+    pub fn is_private(&self) -> bool {
+        self.interface == "lo" && self.group.ip() == PRIVATE_GROUP
     }
 
     /// Reads what [`SyncDaemon`] shows; `None`: it is no such text.

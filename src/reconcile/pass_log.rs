@@ -3,10 +3,10 @@
 use super::{Drift, ReconcileReport, plan::found};
 use crate::{
     clock::BootInstant,
-    kernel::{KernelState, Step},
+    kernel::{KernelState, OUTDATED, Step},
     repeats::Repeats,
 };
-use tracing::{info, warn};
+use tracing::{info, trace, warn};
 
 /// Lines of drift in the log of one pass: somebody who flushes a thousand services gets a count.
 const DRIFT_LINES: usize = 20;
@@ -48,7 +48,11 @@ impl PassLog {
         if steps.is_empty() {
             return;
         }
+        steps.iter().for_each(|step| trace!(%step, "next step"));
         let mut said = 0;
+        // A sync daemon that restarts for its interface puts back nobody's change.
+        let is_restart = |step: &&Step| found(step, observed).ends_with(OUTDATED);
+        let drifted = drifted && !steps.iter().all(is_restart);
         if drifted {
             report.drifts += 1;
             // Another program that keeps changing the same is one line a minute.

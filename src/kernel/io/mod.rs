@@ -18,6 +18,7 @@ pub mod packet;
 mod reply_routes;
 pub mod secondaries;
 mod settings;
+mod sync_binding;
 #[cfg(test)]
 pub(crate) mod tests;
 mod tunnels;

@@ -6,13 +6,14 @@ use super::{
     address::Addresses,
     ipvs::{Ipvs, TIMEOUT_ATTRIBUTES},
     nft::{NftError, accept, segments, source_nat},
+    sync_binding::SyncBindings,
     tunnels::{gue_ports, link_state, set_gue_port},
 };
 use crate::model::ipvs::TIMEOUTS;
 use crate::{
     base::{errors::with_sources, io::durable},
     kernel::{
-        DataPlaneError, Family, STOPPED, SyncDaemon,
+        DataPlaneError, Family, OUTDATED, STOPPED, SyncDaemon,
         settings::{
             ALL_RP_FILTER, ARP_SILENCE, GUE_PORTS, IPVS_ALONE, IPVS_SYSCTLS, IPVS_TIMEOUTS, LINKS, LOCAL_PORTS, NOT_TAKEN,
             OwnTunnel, RESCHEDULING, SEGMENTS, SOURCE_NAT, SYNC_DAEMONS, TAKEN, UP, is_alike,
@@ -91,6 +92,14 @@ impl Settings {
                 present.insert(name, value);
             }
         }
+        for (name, is_master) in SYNC_DAEMONS.into_iter().zip([true, false]) {
+            if let Some(value) = present.get_mut(name)
+                && let Some(daemon) = SyncDaemon::of_text(is_master, value)
+                && self.sync_bindings().is_outdated(&daemon).await?
+            {
+                value.push_str(OUTDATED);
+            }
+        }
         Ok(present)
     }
 
@@ -132,6 +141,10 @@ impl Settings {
     fn forget(&self) -> Result<(), DataPlaneError> {
         legacy::remove(self.data_dir())?;
         Ok(durable::remove(&self.record)?)
+    }
+
+    fn sync_bindings(&self) -> SyncBindings<'_> {
+        SyncBindings { data_dir: self.data_dir(), addresses: &self.addresses }
     }
 
     fn data_dir(&self) -> &Path {
@@ -182,6 +195,7 @@ impl Settings {
             }
             Place::SyncDaemon { is_master } => {
                 let running = Ipvs::default().daemons().await?.into_iter().find(|daemon| daemon.is_master == is_master);
+                let running = running.filter(|daemon| !daemon.is_private());
                 Ok(Some(running.map_or_else(|| STOPPED.to_owned(), |daemon| daemon.to_string())))
             }
             Place::Sysctl(name) => self.sysctl(name),
@@ -232,7 +246,7 @@ impl Settings {
                 Ipvs::default().set_timeout(TIMEOUT_ATTRIBUTES[nth], seconds).await
             }
             Place::SyncDaemon { is_master } => {
-                Ipvs::default().run_daemon(is_master, SyncDaemon::of_text(is_master, value).as_ref()).await
+                self.sync_bindings().run(is_master, SyncDaemon::of_text(is_master, value).as_ref()).await
             }
             Place::Sysctl(name) => {
                 let path = self.directory.join(name);
