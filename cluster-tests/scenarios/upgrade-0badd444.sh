@@ -73,7 +73,7 @@ switch new "${hosts[@]}"
 expect "the upgrade is finished" said on d1 lvs-agent upgrade finish
 expect "the newer key is accepted" said new_key d2 apply
 expect "all nodes have the same state" wait_until 20 agree d1 5
-expect_eq "the level on r1" "$(status r1 .cluster.level)" 2
+expect_eq "the level on r1" "$(status r1 .cluster.level)" 3
 expect "a node restarts at the new level" restart r1
 expect "the probe ran until here" end probe
 join_line probe

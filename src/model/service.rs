@@ -2,6 +2,7 @@
 
 use super::{
     check::Check,
+    level::is_default,
     listener::Listener,
     name::{ServerName, ServiceName, VipName},
     pool::WhenDown,
@@ -43,6 +44,9 @@ pub struct Service {
     /// Its servers by name.
     #[serde(deserialize_with = "read_servers")]
     pub servers: BTreeMap<ServerName, RealServer>,
+    /// It is not probed through its VIP (`vip_probe = false`).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub no_vip_probe: bool,
 }
 
 /// Each has the name in memory that is its key.

@@ -148,6 +148,7 @@ impl From<OldService> for Service {
             scheduler_flags: SchedulerFlags::default(),
             persistence: None,
             one_packet: false,
+            no_vip_probe: false,
             check: old.check.map(Check::from),
             further_checks: Vec::new(),
             when_down: WhenDown::default(),

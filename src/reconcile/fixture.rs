@@ -121,6 +121,7 @@ fn service() -> Service {
         scheduler_flags: SchedulerFlags::default(),
         persistence: None,
         one_packet: false,
+        no_vip_probe: false,
         check: Some(Check { timeout: Duration::from_secs(1), ..Check::of(CheckKind::Tcp) }),
         further_checks: Vec::new(),
         servers: servers.into(),

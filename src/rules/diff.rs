@@ -131,6 +131,9 @@ fn service_line(service: &Service) -> String {
     if *one_packet {
         line += ", each packet by itself";
     }
+    if service.no_vip_probe {
+        line += ", not probed through the VIP";
+    }
     if let Some(persistence) = persistence {
         line += &format!(", {persistence}");
     }

@@ -141,6 +141,7 @@ fn differ_in_servers_only(one: &Service, other: &Service) -> bool {
         further_checks,
         when_down,
         servers: _,
+        no_vip_probe,
     } = one;
     *name == other.name
         && *vip == other.vip
@@ -153,6 +154,7 @@ fn differ_in_servers_only(one: &Service, other: &Service) -> bool {
         && *check == other.check
         && *further_checks == other.further_checks
         && *when_down == other.when_down
+        && *no_vip_probe == other.no_vip_probe
 }
 
 #[cfg(test)]

@@ -110,6 +110,7 @@ pub fn web() -> RuleSet {
         scheduler_flags: SchedulerFlags::default(),
         persistence: None,
         one_packet: false,
+        no_vip_probe: false,
         check: Some(check(CheckKind::Tcp)),
         further_checks: Vec::new(),
         servers: [1, 2].map(|n| (server(n).name, server(n))).into(),

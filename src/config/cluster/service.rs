@@ -39,6 +39,7 @@ pub(super) struct DraftService {
     pub(super) checks: Vec<At<Option<Check>>>,
     pub(super) when_down: Option<WhenDown>,
     pub(super) servers: Vec<server::DraftServer>,
+    pub(super) vip_probe: Option<At<bool>>,
 }
 
 pub(super) fn read(mut table: Table<'_>, findings: &mut ProblemCollector<'_>) -> DraftService {
@@ -49,6 +50,7 @@ pub(super) fn read(mut table: Table<'_>, findings: &mut ProblemCollector<'_>) ->
     let scheduler = table.with_default("scheduler", parsed, Scheduler::Wlc, findings);
     let flags = table.list("scheduler_flags", text(|flag| Ok(flag.to_owned())), findings);
     let one_packet = table.optional("one_packet", boolean, findings);
+    let vip_probe = table.optional("vip_probe", boolean, findings);
     let forward = forward::read(&mut table, Some(ForwardMethod::Dr), findings);
     let persistence = table.table("persistence", "[service.persistence]", findings);
     let persistence = persistence.map(|table| persistence::read(table, findings));
@@ -85,6 +87,7 @@ pub(super) fn read(mut table: Table<'_>, findings: &mut ProblemCollector<'_>) ->
         checks: check::read(checks, Asked::All, findings),
         when_down,
         servers,
+        vip_probe,
     }
 }
 
@@ -108,6 +111,7 @@ impl DraftService {
             further_checks: checks.collect(),
             when_down: self.when_down?,
             servers: servers?.into_iter().map(|server| (server.name.clone(), server)).collect(),
+            no_vip_probe: self.vip_probe.is_some_and(|vip_probe| !vip_probe.value),
         })
     }
 }
@@ -128,6 +132,9 @@ pub(super) fn write(out: &mut String, service: &Service) -> fmt::Result {
     }
     if service.one_packet {
         writeln!(out, "one_packet = true")?;
+    }
+    if service.no_vip_probe {
+        writeln!(out, "vip_probe = false")?;
     }
     let usual = usual_method(service);
     if usual != ForwardMethod::default() {

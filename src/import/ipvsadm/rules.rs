@@ -101,6 +101,7 @@ fn service(key: &ServiceKey, of_kernel: &IpvsService, rules: &RuleSet, has_one_v
         scheduler_flags: options.scheduler_flags(),
         persistence: options.persistence(key.family()),
         one_packet: options.is_one_packet(),
+        no_vip_probe: false,
         check: None,
         further_checks: Vec::new(),
         servers,

@@ -120,6 +120,7 @@ fn every_property_that_can_change_is_told_in_one_line() {
                 |rules| service(rules).scheduler = Scheduler::Rr,
                 |rules| service(rules).scheduler_flags = SchedulerFlags::new(1),
                 |rules| service(rules).one_packet = true,
+                |rules| service(rules).no_vip_probe = true,
                 |rules| service(rules).persistence = Some(persistence(32)),
                 |rules| service(rules).persistence = Some(persistence(24)),
                 |rules| service(rules).when_down.path_faults.grace = Duration::from_secs(5),

@@ -131,6 +131,7 @@ fn rules() -> impl Strategy<Value = RuleSet> {
                     ..persistence
                 }),
                 one_packet: one_packet && protocol == Protocol::Udp,
+                no_vip_probe: one_packet && one_address,
                 further_checks: check.iter().flat_map(|_| more.clone()).collect(),
                 check,
                 servers: servers.collect(),

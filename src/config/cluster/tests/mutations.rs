@@ -71,6 +71,7 @@ addresses = ["10.0.0.101"]
 protocol = "udp"
 port = [5060, "7000-7010"]
 one_packet = true
+vip_probe = false
 scheduler = "sh"
 scheduler_flags = ["sh-port"]
 forward = "tun"
