@@ -1,9 +1,13 @@
-//! What the kernel's fence lets through, and how it is brought up to date. Pure.
+//! The desired contents of the kernel's fence, and the changes that bring it up to date. Pure.
 //!
-//! The fence is two nftables tables with three sets each, and two more where there is a VIP of IPv6. `guarded` has the VIPs that this node may have on an interface, `renewed` one element for as long as the
-//! leases of all of them run, `closed` those whose lease is over or is handed over, while the others' go on. Without the element in `renewed`, the kernel neither answers for what is
-//! guarded nor takes packets for it, whatever has become of the guard. All leases of a node are renewed together, so a renewal is one element, however many VIPs
-//! there are.
+//! The set `guarded` has the VIPs that this node may have on an interface, and `closed` those that
+//! it has given up while other leases go on. Both change by transactions, and only when a VIP comes
+//! or goes. All leases of a node are renewed together, so one expiring element in `renewed` stands
+//! for all of them. See docs/lease.md, "The fence".
+
+mod timeouts;
+
+pub use timeouts::{Stops, TICK, TICKET_LIFETIME, Timeouts};
 
 use crate::clock::BootInstant;
 use serde::{Deserialize, Serialize};
@@ -13,12 +17,8 @@ use std::{
     time::Duration,
 };
 
-/// An element whose timeout is as near as that is in the kernel or is not: two ticks of the slowest kernel (`CONFIG_HZ=100`), which counts timeouts in ticks.
-const TICKS: Duration = Duration::from_millis(20);
-
-/// How long packets are let through after the lease. IPVS forwards them to the same servers as the successor's does, and whoever sends them has not heard of it yet.
-/// And the lease may go on, while another program's transaction of nftables keeps its renewal waiting.
-const LINGER: Duration = Duration::from_secs(1);
+/// Interval between two searches for VIPs whose addresses have expired.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What becomes of packets for a VIP when its lease is over, as long as its address is still there. ARP for it is not answered in any case.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -43,15 +43,13 @@ pub enum Closed {
 /// A VIP in a set.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Element {
-    /// Which.
+    /// The address.
     pub vip: IpAddr,
-    /// The rest of its timeout.
-    pub rest: Duration,
-    /// What becomes of packets: the table that stops them has it, too, or not.
-    pub packets: Packets,
+    /// Whether the table that stops packets has it too, or only the one that stops claims.
+    pub stops_packets: bool,
 }
 
-/// Elements of the sets, of both tables.
+/// Elements of the sets, of all tables.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Elements {
     /// Of `guarded`.
@@ -60,30 +58,19 @@ pub struct Elements {
     pub closed: Vec<Element>,
 }
 
-/// For how long the leases of all that is guarded run: the timeouts of the elements in `renewed`.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Renewal {
-    /// Of the table that stops ARP.
-    pub arp: Duration,
-    /// Of the table that stops packets.
-    pub packets: Duration,
-}
-
 /// One transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FenceChange {
     /// Replace all tables, whatever they were.
-    Anew(Elements, Renewal, Families),
+    Anew(Elements),
     /// Change what differs.
     Edit {
-        /// Out, whatever their timeouts. All of them are there.
+        /// Elements to delete. All of them exist.
         remove: Elements,
-        /// In. None of them will be there.
+        /// Elements to add.
         add: Elements,
-        /// The element in `renewed` is replaced; `None`: it stays.
-        renewal: Option<Renewal>,
-        /// Which tables there are.
-        families: Families,
+        /// The renewal rules need longer timeouts.
+        new_timeouts: bool,
     },
 }
 
@@ -97,63 +84,76 @@ pub enum Families {
     Both,
 }
 
-/// What is known of one VIP that may be on an interface.
+/// Determines the tables and their rules.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Layout {
+    /// Once there was an IPv6 VIP, its tables stay.
+    pub families: Families,
+    /// They only grow.
+    pub timeouts: Timeouts,
+}
+
+/// One VIP that may be on an interface.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Opening {
-    /// By then the kernel has taken the address off by itself, and there is nothing to guard.
-    guarded_until: BootInstant,
-    packets: Packets,
+    stops_packets: bool,
     /// Its lease is over or is given up, whatever the others' are.
     closed: Option<Closed>,
 }
 
-/// What the fence is.
+/// The part of the fence that transactions change.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-struct State {
+struct Tables {
     openings: BTreeMap<IpAddr, Opening>,
-    /// The first end of all leases.
-    renewed_until: BootInstant,
-    /// Once there was a VIP of IPv6, its tables stay.
-    families: Families,
+    layout: Layout,
 }
 
-/// What the fence should be, and what it was last made.
+/// The deadlines that renewals maintain.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+struct Deadlines {
+    /// The first end of all leases.
+    lease: BootInstant,
+    /// The fence has to stay armed until then.
+    armed: BootInstant,
+}
+
+/// The desired fence, and the one that the kernel was last given.
 #[derive(Clone, Debug, Default)]
 pub struct Openings {
-    wanted: State,
-    /// `None`: nobody knows what the kernel has.
-    in_kernel: Option<State>,
-    /// Where the two may differ: there may be a thousand VIPs, of which one has changed.
+    wanted: Tables,
+    /// `None`: unknown.
+    in_kernel: Option<Tables>,
+    /// The VIPs in which the two may differ: one of a thousand, typically.
     touched: BTreeSet<IpAddr>,
-}
-
-/// Whether an element that was put in is there.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Presence {
-    There,
-    Unsure,
-    Gone,
+    /// When the kernel will have removed each address by its lifetime.
+    expiries: BTreeMap<IpAddr, BootInstant>,
+    next_sweep: BootInstant,
+    deadlines: Deadlines,
+    /// The deadlines of the last renewal. `None`: a renewal is due in any case.
+    renewed: Option<Deadlines>,
 }
 
 impl Openings {
-    /// The VIP comes to an interface, or its lifetime there is another than before, under a lease that ends at `until`. `guarded_until`: the kernel will have
-    /// taken the address off by then.
+    /// The VIP comes to an interface, or gets a new lifetime there, under a lease that ends at
+    /// `until`. By `guarded_until` the kernel will have removed the address.
     pub fn open(&mut self, vip: IpAddr, until: BootInstant, guarded_until: BootInstant, packets: Packets, now: BootInstant) {
-        // Where nothing is open there is no end of a lease that this one could be compared with.
-        let renewed_until = self.wanted.renewed_until;
-        self.wanted.renewed_until = if renewed_until > now { renewed_until.min(until) } else { until };
-        self.touched.insert(vip);
+        let running = Some(self.deadlines.lease).filter(|end| *end > now);
+        self.deadlines.lease = running.map_or(until, |end| end.min(until));
+        let guarded_until = guarded_until.max(Stops::Packets.deadline(until));
+        self.deadlines.armed = self.deadlines.armed.max(guarded_until);
+        self.expiries.insert(vip, guarded_until);
+        self.wanted.layout.timeouts.cover(until - now, guarded_until - now);
         if vip.is_ipv6() {
-            self.wanted.families = Families::Both;
+            self.wanted.layout.families = Families::Both;
         }
-        // A guard is never shorter than the lease that it guards.
-        let guarded_until = guarded_until.max(until + LINGER);
-        self.wanted.openings.insert(vip, Opening { guarded_until, packets, closed: None });
+        self.touched.insert(vip);
+        self.wanted.openings.insert(vip, Opening { stops_packets: packets != Packets::Take, closed: None });
     }
 
-    /// The leases of all that is open end at `until` at the earliest.
-    pub fn renew(&mut self, until: BootInstant) {
-        self.wanted.renewed_until = until;
+    /// The leases of all open VIPs end at `until` at the earliest.
+    pub fn renew(&mut self, until: BootInstant, now: BootInstant) {
+        self.deadlines.lease = until;
+        self.wanted.layout.timeouts.cover(until - now, Duration::ZERO);
     }
 
     /// The lease of this VIP is over, or is given up, and it may still be on an interface.
@@ -166,120 +166,93 @@ impl Openings {
 
     /// The VIP is on no interface any more.
     pub fn forget(&mut self, vip: IpAddr) {
+        self.expiries.remove(&vip);
         if self.wanted.openings.remove(&vip).is_some() {
             self.touched.insert(vip);
         }
     }
 
-    /// How many VIPs may be on an interface.
-    pub fn count(&self) -> usize {
-        self.wanted.openings.len()
-    }
-
-    /// What brings the kernel up to date; `None` where it is.
-    pub fn change(&self, now: BootInstant) -> Option<FenceChange> {
-        let Some(in_kernel) = self.in_kernel.as_ref().filter(|state| state.families == self.wanted.families) else {
-            return Some(self.anew(now));
-        };
-        let is_renewed = in_kernel.renewed_until != self.wanted.renewed_until;
-        if !is_renewed && self.touched.iter().all(|vip| in_kernel.openings.get(vip) == self.wanted.openings.get(vip)) {
-            return None;
+    /// Forgets the VIPs that the kernel has removed by their lifetimes.
+    pub fn sweep(&mut self, now: BootInstant) {
+        if now >= self.next_sweep {
+            self.next_sweep = now + SWEEP_INTERVAL;
+            let expired: Vec<IpAddr> = self.expiries.iter().filter(|(_, end)| **end <= now).map(|(vip, _)| *vip).collect();
+            expired.into_iter().for_each(|vip| self.forget(vip));
         }
-        let renewal = is_renewed.then(|| self.wanted.renewal(now));
-        Some(self.edit(in_kernel, renewal, now).unwrap_or_else(|| self.anew(now)))
     }
 
-    /// The change was made.
+    /// The desired tables and rules.
+    pub fn layout(&self) -> Layout {
+        self.wanted.layout
+    }
+
+    /// The first end of all leases.
+    pub fn lease_end(&self) -> BootInstant {
+        self.deadlines.lease
+    }
+
+    /// The transaction that brings the kernel up to date, if one is needed.
+    pub fn change(&self) -> Option<FenceChange> {
+        let (mut remove, mut add) = (Elements::default(), Elements::default());
+        let Some(in_kernel) = self.editable() else {
+            self.wanted.openings.iter().for_each(|(vip, opening)| add.put(*vip, *opening));
+            return Some(FenceChange::Anew(add));
+        };
+        for vip in &self.touched {
+            let (was, wanted) = (in_kernel.openings.get(vip), self.wanted.openings.get(vip));
+            if was != wanted {
+                was.into_iter().for_each(|was| remove.put(*vip, *was));
+                wanted.into_iter().for_each(|wanted| add.put(*vip, *wanted));
+            }
+        }
+        let new_timeouts = in_kernel.layout != self.wanted.layout;
+        let differs = new_timeouts || !remove.guarded.is_empty() || !add.guarded.is_empty();
+        differs.then_some(FenceChange::Edit { remove, add, new_timeouts })
+    }
+
+    /// The kernel has the desired tables: the change was made, or none was needed.
     pub fn done(&mut self) {
+        let touched = std::mem::take(&mut self.touched);
         match &mut self.in_kernel {
-            Some(in_kernel) if in_kernel.families == self.wanted.families => {
-                in_kernel.renewed_until = self.wanted.renewed_until;
-                for vip in &self.touched {
-                    match self.wanted.openings.get(vip) {
-                        Some(wanted) => drop(in_kernel.openings.insert(*vip, *wanted)),
-                        None => drop(in_kernel.openings.remove(vip)),
-                    }
+            Some(in_kernel) if in_kernel.layout.families == self.wanted.layout.families => {
+                in_kernel.layout = self.wanted.layout;
+                for vip in touched {
+                    match self.wanted.openings.get(&vip) {
+                        Some(wanted) => in_kernel.openings.insert(vip, *wanted),
+                        None => in_kernel.openings.remove(&vip),
+                    };
                 }
             }
-            None | Some(_) => self.in_kernel = Some(self.wanted.clone()),
+            None | Some(_) => (self.in_kernel, self.renewed) = (Some(self.wanted.clone()), None),
         }
-        self.touched.clear();
     }
 
-    /// The change was made, but so late that the end of the leases is to be told anew.
-    pub fn done_late(&mut self) {
-        self.done();
-        self.in_kernel.iter_mut().for_each(|state| state.renewed_until = BootInstant::default());
+    /// Whether the kernel needs a renewal. A gain of less than a tick is not worth one.
+    pub fn needs_renewal(&self) -> bool {
+        let Deadlines { lease, armed } = self.deadlines;
+        let is_current = |last: Deadlines| (last.lease..last.lease + TICK).contains(&lease) && armed <= last.armed;
+        !self.wanted.openings.is_empty() && !self.renewed.is_some_and(is_current)
     }
 
-    /// The kernel has something else than was thought.
+    /// A renewal that began at `begun` has reached the kernel.
+    pub fn renewed(&mut self, begun: BootInstant) {
+        self.renewed = Some(Deadlines { armed: begun + self.wanted.layout.timeouts.armed(), ..self.deadlines });
+    }
+
+    /// The kernel's tables are not the ones that it was given.
     pub fn lost(&mut self) {
         self.in_kernel = None;
     }
 
-    fn anew(&self, now: BootInstant) -> FenceChange {
-        let mut elements = Elements::default();
-        for (vip, opening) in self.wanted.openings.iter().filter(|(_, opening)| opening.guarded_until > now) {
-            elements.put(*vip, opening, opening.guarded_until - now);
-        }
-        FenceChange::Anew(elements, self.wanted.renewal(now), self.wanted.families)
-    }
-
-    /// `None` where it is not sure which elements are there: to take one out that is not fails.
-    fn edit(&self, in_kernel: &State, renewal: Option<Renewal>, now: BootInstant) -> Option<FenceChange> {
-        let (mut remove, mut add) = (Elements::default(), Elements::default());
-        for vip in &self.touched {
-            let (was, wanted) = (in_kernel.openings.get(vip), self.wanted.openings.get(vip));
-            if was == wanted {
-                continue;
-            }
-            if let Some(was) = was {
-                match presence(was.guarded_until, now) {
-                    Presence::There => remove.put(*vip, was, Duration::ZERO),
-                    Presence::Unsure => return None,
-                    Presence::Gone => (),
-                }
-            }
-            if let Some(wanted) = wanted {
-                add.put(*vip, wanted, wanted.guarded_until - now);
-            }
-        }
-        Some(FenceChange::Edit { remove, add, renewal, families: self.wanted.families })
-    }
-}
-
-impl State {
-    fn renewal(&self, now: BootInstant) -> Renewal {
-        Renewal { arp: self.renewed_until - now, packets: (self.renewed_until + LINGER) - now }
+    fn editable(&self) -> Option<&Tables> {
+        self.in_kernel.as_ref().filter(|tables| tables.layout.families == self.wanted.layout.families)
     }
 }
 
 impl Elements {
-    fn put(&mut self, vip: IpAddr, opening: &Opening, rest: Duration) {
-        let element = Element { vip, rest, packets: opening.packets };
-        self.guarded.push(element);
-        match opening.closed {
-            // Then only the tables that stop claims have it.
-            Some(Closed::Claims) => self.closed.push(Element { packets: Packets::Take, ..element }),
-            Some(Closed::All) => self.closed.push(element),
-            None => {}
-        }
-    }
-}
-
-/// For how long a lease that runs for `rest` keeps the fence open. Less than a tick is nothing: the kernel would make a tick of it, beyond the lease.
-pub fn worth_a_tick(rest: Duration) -> Option<Duration> {
-    (rest >= TICKS / 2).then_some(rest)
-}
-
-/// The kernel rounds a timeout down to ticks, and its count of ticks may be one behind.
-fn presence(until: BootInstant, now: BootInstant) -> Presence {
-    if now + TICKS < until {
-        Presence::There
-    } else if now < until + TICKS {
-        Presence::Unsure
-    } else {
-        Presence::Gone
+    fn put(&mut self, vip: IpAddr, Opening { stops_packets, closed }: Opening) {
+        self.guarded.push(Element { vip, stops_packets });
+        self.closed.extend(closed.map(|closed| Element { vip, stops_packets: stops_packets && closed == Closed::All }));
     }
 }
 

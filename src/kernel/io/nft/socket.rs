@@ -121,6 +121,30 @@ impl Socket {
         Err(NftError::Unanswered(None))
     }
 
+    /// Fetches one object and returns its attributes; `None` if it does not exist. The kernel
+    /// answers within `send` and does not wait for transactions.
+    pub fn get(&mut self, kind: u16, family: u8, attributes: &Attributes) -> Result<Option<&[u8]>, NftError> {
+        let mut request = Vec::new();
+        write_message(&mut request, kind, NLM_F_REQUEST, self.sequence, (family, 0), attributes);
+        let asked = self.sequence;
+        self.sequence = asked.wrapping_add(1);
+        self.inner.send(&request, 0).map_err(|source| NftError::Socket("send a query", source))?;
+        self.buffer.clear();
+        self.inner.recv(&mut self.buffer, 0).map_err(|source| NftError::Socket("read a response", source))?;
+        let unread = |error| NftError::Unanswered(Some(error));
+        let frame = frames(&self.buffer).next().transpose().map_err(unread)?;
+        let frame = frame.filter(|frame| frame.sequence == asked).ok_or(NftError::Unanswered(None))?;
+        match frame.acknowledgement().transpose().map_err(unread)? {
+            None => Ok(frame.payload.get(4..)),
+            Some(Ok(())) => Err(NftError::Unanswered(None)),
+            Some(Err(refused)) if refused.errno == libc::ENOENT => Ok(None),
+            Some(Err(refused)) => {
+                let source = io::Error::from_raw_os_error(refused.errno);
+                Err(NftError::Refused(refused, source))
+            }
+        }
+    }
+
     /// The first refusal, or the acknowledgement of the last message, which the kernel sends when it has done all.
     fn result(&mut self, batch: &Batch) -> Result<(), NftError> {
         let (mut refusal, mut is_done) = (None, false);
