@@ -1,5 +1,8 @@
 //! The settings that the agent holds, in groups, for as long as it needs them (Linux's ip-sysctl.rst, ipvs-sysctl.rst). Pure.
 
+pub mod forwarding;
+pub mod source_nat;
+
 use super::{family::Family, sync_daemon::SyncDaemon};
 use crate::{
     model::{ConnectionSync, Tunnel, TunnelChecksum, ipvs::TIMEOUTS},
@@ -8,14 +11,14 @@ use crate::{
 use std::{
     borrow::Cow,
     collections::{BTreeMap, BTreeSet},
-    net::{IpAddr, SocketAddr},
+    net::IpAddr,
 };
 
 /// One setting that shall have an effect.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Setting {
     /// That of a sysctl below `/proc/sys`; `link/tunl0` for whether an interface is up; `tunnel/gre/10.0.0.21`, see [`OwnTunnel`]; `gue/6080` and `gue6/6080`, see
-    /// [`GUE_PORTS`]; `source-nat/ipv4`, see [`SOURCE_NAT`]; `segments/ipv4/eth0`, see [`SEGMENTS`]; `ipvs-alone/ipv4`, see [`IPVS_ALONE`]; `sync/master`, see
+    /// [`GUE_PORTS`]; `source-nat/ipv4`, see [`source_nat`]; `segments/ipv4/eth0`, see [`SEGMENTS`]; `ipvs-alone/ipv4`, see [`IPVS_ALONE`]; `sync/master`, see
     /// [`SYNC_DAEMONS`].
     pub name: Cow<'static, str>,
     /// The value that the agent sets if the present one does not have the effect; several numbers with single spaces between them.
@@ -66,9 +69,6 @@ impl OwnTunnel {
         Setting::needed(format!("{prefix}{at}"), UP)
     }
 }
-
-/// The settings whose values are the servers that see connections come from this machine, by family.
-pub const SOURCE_NAT: [(Family, &str); 2] = [(Family::V4, "source-nat/ipv4"), (Family::V6, "source-nat/ipv6")];
 
 /// What the names of settings begin with whose values are the VIPs that come by a tunnel, by family and interface: clients are told to send segments that fit
 /// into it.
@@ -145,45 +145,8 @@ pub fn silent_below(interface: &str) -> [Setting; 2] {
 /// with their destination must do.
 pub static RESCHEDULING: [Setting; 2] = [
     Setting::new("net/ipv4/vs/expire_nodest_conn", "1", Also::Nothing),
-    Setting::new("net/ipv4/vs/conn_reuse_mode", "3", Also::Bit(2)).unless("net/ipv4/vs/conntrack"),
+    Setting::new("net/ipv4/vs/conn_reuse_mode", "3", Also::Bit(2)).unless(source_nat::CONNTRACK),
 ];
-
-/// A director that translates addresses forwards packets of others. It must not tell real servers of a shorter way to clients: their answers would take it.
-/// `interfaces`: those by which it reaches them.
-pub fn translating(families: &BTreeSet<Family>, interfaces: &BTreeSet<&str>) -> Vec<Setting> {
-    let mut settings = Vec::new();
-    if families.contains(&Family::V4) {
-        settings.push(Setting::needed("net/ipv4/ip_forward".to_owned(), "1"));
-        let all = ["all"].iter().chain(interfaces);
-        settings.extend(all.map(|interface| Setting::needed(format!("net/ipv4/conf/{interface}/send_redirects"), "0")));
-    }
-    if families.contains(&Family::V6) {
-        // Who forwards no longer hears of routers, unless that is said: its own default route may have come so.
-        let hears = |interface: &&str| Setting {
-            also: Also::Values(&["0"]),
-            ..Setting::needed(format!("net/ipv6/conf/{interface}/accept_ra"), "2")
-        };
-        settings.extend(interfaces.iter().map(hears));
-        settings.push(Setting::needed("net/ipv6/conf/all/forwarding".to_owned(), "1"));
-    }
-    settings
-}
-
-/// These servers see connections come from this director. netfilter changes the source of what IPVS forwards only with its connection tracking.
-pub fn from_director(servers: &BTreeSet<SocketAddr>) -> Vec<Setting> {
-    let mut settings = Vec::new();
-    for (family, name) in SOURCE_NAT {
-        let of_family: Vec<String> =
-            servers.iter().filter(|server| Family::of(&server.ip()) == family).map(ToString::to_string).collect();
-        if !of_family.is_empty() {
-            settings.push(Setting { value: Cow::Owned(of_family.join(" ")), ..Setting::needed(name.to_owned(), "") });
-        }
-    }
-    if !settings.is_empty() {
-        settings.push(Setting::needed(format!("{IPVS_SYSCTLS}/conntrack"), "1"));
-    }
-    settings
-}
 
 /// A real server behind address translation learns of no shorter way to clients on this interface (`rt6_do_redirect` in net/ipv6/route.c).
 pub fn unredirected(interface: &str) -> Setting {

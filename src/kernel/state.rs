@@ -287,12 +287,15 @@ pub struct Dest {
     pub upper_threshold: u32,
     /// New connections again below so many.
     pub lower_threshold: u32,
+    /// Its connections keep their conntrack entry, which source NAT needs. IPv4 only; listings do not show it.
+    #[serde(skip)]
+    pub conntrack: bool,
 }
 
 impl Dest {
     /// A destination without connection limits.
     pub fn plain(weight: Weight, forward: ForwardMethod) -> Self {
-        Self { weight: u32::from(weight.0), forward: forward.into(), upper_threshold: 0, lower_threshold: 0 }
+        Self { weight: u32::from(weight.0), forward: forward.into(), upper_threshold: 0, lower_threshold: 0, conntrack: false }
     }
 
     /// The same with limits.
@@ -306,6 +309,9 @@ impl fmt::Display for Dest {
         write!(f, "{} weight {}", self.forward, self.weight)?;
         if self.upper_threshold != 0 || self.lower_threshold != 0 {
             write!(f, ", thresholds {}..{}", self.lower_threshold, self.upper_threshold)?;
+        }
+        if self.conntrack {
+            f.write_str(", with conntrack")?;
         }
         Ok(())
     }
@@ -353,6 +359,11 @@ impl KernelState {
     /// The interface that has this address of this machine.
     pub fn interface_with(&self, address: IpAddr) -> Option<&str> {
         self.networks.iter().find(|((own, _), _)| *own == address).map(|(_, interface)| interface.as_str())
+    }
+
+    /// The value that a setting would have without the agent.
+    pub fn original_setting(&self, name: &str) -> Option<&str> {
+        self.former_settings.get(name).or_else(|| self.settings.get(name)).map(String::as_str)
     }
 
     /// Whether these settings have the effect that the agent needs, whoever set them. One that the kernel does not have hinders nothing.

@@ -11,8 +11,8 @@ use crate::{
     kernel::{
         Dest, DestKey, Family, IpvsService, KernelState, ReplyRoute, ServiceKey, ServiceOptions,
         settings::{
-            ARP_SILENCE, IPVS_SYSCTLS, RESCHEDULING, Setting, chosen, for_ipvs_alone, from_director, silent_below, synchronising,
-            translating,
+            ARP_SILENCE, IPVS_SYSCTLS, RESCHEDULING, Setting, chosen, for_ipvs_alone, forwarding::translating, silent_below,
+            synchronising,
         },
     },
     model::{ForwardMethod, Holding, Listener, RealServer, Role, Service, VipGroup, VipName, Weight},
@@ -21,7 +21,7 @@ use crate::{
 use std::{
     cell::Cell,
     collections::{BTreeMap, BTreeSet},
-    net::{IpAddr, SocketAddr},
+    net::IpAddr,
     ops::Deref,
 };
 
@@ -31,7 +31,9 @@ mod decision;
 mod directors;
 mod known;
 mod pool;
+mod reverse_path;
 mod serving;
+mod source_nat;
 
 pub use decision::{Decision, Decisions, OutReason, Presence};
 pub use directors::DirectorsDecisions;
@@ -96,6 +98,7 @@ fn desired<'a>(input: &DesiredInput<'_>, parts: impl Iterator<Item = &'a Part>) 
     let directs = input.roles.has(Role::Director);
     let mut desired = Desired { claims: Claims::of(&input.state.rules), ..Desired::default() };
     serving::serve(input, &mut desired);
+    desired.settings.extend(reverse_path::loosened(input));
     for Part { services, settings, decisions, .. } in parts {
         desired.services.extend(services.iter().cloned());
         let missing: Vec<Setting> = settings.iter().filter(|setting| !desired.settings.contains(setting)).cloned().collect();
@@ -103,7 +106,6 @@ fn desired<'a>(input: &DesiredInput<'_>, parts: impl Iterator<Item = &'a Part>) 
         desired.decisions.push(decisions);
     }
     if directs {
-        desired.settings.extend(from_director(&seeing_the_director(input)));
         desired.settings.extend(for_ipvs_alone(&left_to_ipvs(input)));
         desired.settings.extend(input.below_virtual_macs.iter().flat_map(|interface| silent_below(interface)));
     }
@@ -114,26 +116,13 @@ fn desired<'a>(input: &DesiredInput<'_>, parts: impl Iterator<Item = &'a Part>) 
     let chosen: Vec<Setting> = if directs { chosen_settings(input) } else { Vec::new() };
     let groups = [(directs, &RESCHEDULING[..]), (!desired.lo_vips.is_empty(), &ARP_SILENCE[..])];
     desired.settings.extend(groups.into_iter().filter(|(needed, _)| *needed).flat_map(|(_, group)| group).cloned());
+    if directs {
+        source_nat::translate(input, &chosen, &mut desired);
+    }
     // What an administrator has chosen goes before what the agent would.
     desired.settings.retain(|setting| !chosen.iter().any(|chosen| chosen.name == setting.name));
     desired.settings.extend(chosen);
     desired
-}
-
-/// The servers that are to see this director and not the client, each with its port.
-fn seeing_the_director(input: &DesiredInput<'_>) -> BTreeSet<SocketAddr> {
-    let of = |(service, server): (&Service, &RealServer)| {
-        let ports: Vec<u16> = match (server.port, &service.listener) {
-            (Some(port), _) => vec![port],
-            (None, Listener::Ports(_, ports)) => ports.iter().collect(),
-            (None, Listener::Mark(_)) => Vec::new(),
-        };
-        let address = server.address;
-        ports.into_iter().map(move |port| SocketAddr::new(address, port))
-    };
-    let services = input.state.rules.services.values().map(|service| -> &Service { service });
-    let servers = services.flat_map(|service| with_sorry_server(service).map(move |server| (service, server)));
-    servers.filter(|(_, server)| server.forward == ForwardMethod::SourceNat).flat_map(of).collect()
 }
 
 /// The servers of a service that settings of the whole machine rest on: those that are to see this director, and this machine itself.
@@ -206,7 +195,7 @@ fn forward(input: &DesiredInput<'_>, service: &Service) -> Part {
         let dests = present
             .iter()
             .filter(|(server, _)| server.is_reached_for(&vip))
-            .map(|(server, dest)| (dest_key(server, &key), *dest));
+            .map(|(server, dest)| (dest_key(server, &key), Dest { conntrack: source_nat::is_flagged(server), ..*dest }));
         (key, IpvsService { options: options(service, key.family()), dests: dests.collect() }.into())
     };
     let translated = with_sorry_server(service).filter(|server| server.forward.translates()).map(|server| server.address);

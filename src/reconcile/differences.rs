@@ -178,7 +178,7 @@ mod tests {
             persistence_engine: Some("sip".to_owned()),
         };
         let forward = Forward::Tunnel(Tunnel::Gre(TunnelChecksum::Full));
-        dests[0].dest = Dest { weight: 21, forward, upper_threshold: 7, lower_threshold: 3 };
+        dests[0].dest = Dest { weight: 21, forward, upper_threshold: 7, lower_threshold: 3, conntrack: false };
         let of_service = [
             "scheduler sh instead of wlc",
             "scheduler flags flag-2 instead of none",

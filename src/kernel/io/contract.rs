@@ -66,7 +66,13 @@ fn errno(failure: &StepFailure) -> i32 {
 }
 
 async fn what_is_added_is_seen<P: DataPlane>(plane: &mut P) {
-    let limited = Dest { weight: 65535, forward: Forward::Tunnel(Tunnel::Ipip), upper_threshold: 100, lower_threshold: 50 };
+    let limited = Dest {
+        weight: 65535,
+        forward: Forward::Tunnel(Tunnel::Ipip),
+        upper_threshold: 100,
+        lower_threshold: 50,
+        conntrack: false,
+    };
     let steps = [
         Step::Ipvs(IpvsStep::AddService(service(80), options(Scheduler::Wlc))),
         Step::Ipvs(IpvsStep::AddDest(service(80), dest(21), weight(1))),

@@ -126,12 +126,15 @@ impl Linux {
         let (within, outside): (Vec<_>, Vec<_>) = others.into_iter().partition(|installed| installed.interface == LOOPBACK);
         let within = within.into_iter().map(|installed| installed.address);
         let former_settings = self.settings.former()?;
+        let of_ipv4 = outside.iter().filter(|installed| installed.address.is_ipv4());
+        let mut settings = self.settings.rp_filters(of_ipv4.map(|installed| installed.interface.as_str()).collect())?;
+        settings.extend(self.settings.present(&former_settings).await?);
         Ok(Surroundings {
             lo_addresses: on_lo.map(|installed| installed.address).collect(),
             lo_networks: within.filter(|address| address.is_ipv4() && !address.is_loopback()).collect(),
             networks: outside.into_iter().map(|installed| ((installed.address, installed.prefix), installed.interface)).collect(),
             reply_routes: self.addresses.reply_routes().await.map_err(DataPlaneError::Addresses)?,
-            settings: self.settings.present(&former_settings).await?,
+            settings,
             former_settings,
         })
     }

@@ -1,5 +1,6 @@
 //! Reads and sets what the agent holds for as long as it needs it, with the values from before kept on disk.
 
+mod forwarding;
 mod legacy;
 
 use super::{
@@ -16,7 +17,8 @@ use crate::{
         DataPlaneError, Family, OUTDATED, STOPPED, SyncDaemon,
         settings::{
             ALL_RP_FILTER, ARP_SILENCE, GUE_PORTS, IPVS_ALONE, IPVS_SYSCTLS, IPVS_TIMEOUTS, LINKS, LOCAL_PORTS, NOT_TAKEN,
-            OwnTunnel, RESCHEDULING, SEGMENTS, SOURCE_NAT, SYNC_DAEMONS, TAKEN, UP, is_alike,
+            OwnTunnel, RESCHEDULING, SEGMENTS, SYNC_DAEMONS, TAKEN, UP, forwarding::loose_rp_filter, is_alike,
+            source_nat::SOURCE_NAT,
         },
     },
 };
@@ -53,13 +55,17 @@ fn of_ipvs(directory: &Path) -> impl Iterator<Item = String> {
 }
 
 /// What the settings were before this agent changed them.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Former {
     version: u32,
     /// The boot in which the agent changed them. A later boot began with its own settings, so nothing is to be put back then.
     boot: String,
     /// By name, the former value, and the one that the agent has set.
     values: BTreeMap<String, (String, String)>,
+    /// For each forwarding switch that the agent has turned on, the former values of the sysctls
+    /// that the kernel overwrote.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    side_effects: BTreeMap<String, forwarding::Values>,
 }
 
 /// The settings of this network namespace.
@@ -100,7 +106,14 @@ impl Settings {
                 value.push_str(OUTDATED);
             }
         }
+        self.flag_unwanted_routers(&mut present)?;
         Ok(present)
+    }
+
+    /// The `rp_filter` of each of these interfaces, by the sysctl's name.
+    pub fn rp_filters(&self, interfaces: BTreeSet<&str>) -> Result<BTreeMap<String, String>, DataPlaneError> {
+        let names = interfaces.into_iter().map(|interface| loose_rp_filter(interface).name.into_owned());
+        names.filter_map(|name| self.sysctl(&name).map(|value| Some((name, value?))).transpose()).collect()
     }
 
     /// What was there before the agent changed it.
@@ -114,9 +127,12 @@ impl Settings {
         let Some(present) = self.value(name).await? else {
             return Err(failed("find", &self.directory.join(name))(io::ErrorKind::NotFound.into()));
         };
-        let mut record = self.record()?.unwrap_or(Former { version: VERSION, boot: self.boot()?, values: BTreeMap::new() });
+        let mut record = self.record()?.unwrap_or(Former { version: VERSION, boot: self.boot()?, ..Former::default() });
         let former = record.values.remove(name).map_or(present, |(former, _)| former);
         record.values.insert(name.to_owned(), (former, value.to_owned()));
+        if let Some(family) = forwarding::switched_by(name) {
+            return self.start_forwarding(family, name, record);
+        }
         self.keep(&record)?;
         self.write(name, value).await
     }
@@ -124,12 +140,19 @@ impl Settings {
     /// Puts the former value of one back, except where another program has changed the agent's value meanwhile, and forgets it.
     pub async fn restore(&self, name: &str) -> Result<(), DataPlaneError> {
         let Some(mut record) = self.record()? else { return self.forget() };
-        let Some((former, ours)) = record.values.remove(name) else { return Ok(()) };
+        let Some((former, ours)) = record.values.get(name).cloned() else { return Ok(()) };
         // These are the agent's alone, and read otherwise when an interface has changed meanwhile.
         let is_its_own = matches!(Place::of(name), Place::Segments(..) | Place::OwnTunnel(..));
-        if is_its_own || self.value(name).await?.is_some_and(|present| is_alike(name, &present, &ours)) {
+        if let Some(family) = forwarding::switched_by(name) {
+            self.stop_forwarding(family, name, &former, &record)?;
+        } else if matches!(Place::of(name), Place::SourceNat(_)) {
+            // An older version may have recorded it in another format.
+            self.write(name, "").await?;
+        } else if is_its_own || self.value(name).await?.is_some_and(|present| is_alike(name, &present, &ours)) {
             self.write(name, &former).await?;
         }
+        record.values.remove(name);
+        record.side_effects.remove(name);
         if record.values.is_empty() { self.forget() } else { self.keep(&record) }
     }
 
@@ -162,6 +185,7 @@ impl Settings {
         let boot = self.boot()?;
         Ok(records.filter(|record| record.boot == boot).reduce(|newer, mut older| {
             older.values.extend(newer.values);
+            older.side_effects.extend(newer.side_effects);
             older
         }))
     }
@@ -180,9 +204,7 @@ impl Settings {
                 let taken = gue_ports().await?.contains(&(family, port));
                 Ok(Some(if taken { TAKEN } else { NOT_TAKEN }.to_owned()))
             }
-            Place::SourceNat(family) => {
-                Ok(Some(listed(&source_nat::servers(family).map_err(unchanged("have servers see this director"))?)))
-            }
+            Place::SourceNat(family) => Ok(Some(source_nat::read(family).map_err(unchanged("read the source NAT table"))?)),
             Place::IpvsAlone(family) => Ok(Some(listed(&accept::vips(family).map_err(unchanged(TO_IPVS))?))),
             Place::Segments(..) if self.lacks_segments.load(Relaxed) => {
                 let ours = self.record()?.and_then(|record| record.values.get(name).map(|(_, ours)| ours.clone()));
@@ -222,8 +244,8 @@ impl Settings {
             }
             Place::GuePort(family, port) => set_gue_port(family, port, value == TAKEN).await,
             Place::SourceNat(family) => {
-                let servers = values(value, "a server that is no address with a port")?;
-                source_nat::set_servers(family, &servers).map_err(unchanged("have servers see this director"))
+                let sets = source_nat::Sets::parse(family, value).ok_or(DataPlaneError::Malformed("a source NAT element"))?;
+                source_nat::write(family, &sets).map_err(unchanged("write the source NAT table"))
             }
             Place::IpvsAlone(family) => {
                 accept::set_vips(family, &values(value, "a VIP that is no address")?).map_err(unchanged(TO_IPVS))

@@ -53,16 +53,15 @@ fn a_kernel_does_without_a_sysctl_that_it_lacks_but_not_without_a_timeout() {
 }
 
 #[test]
-fn who_translates_forwards_names_no_shorter_way_and_hears_of_routers_still() {
+fn nat_forwards_without_redirects() {
     let settings = |family: Family| -> Vec<String> {
-        let settings = translating(&[family].into(), &["eth0", "eth1"].into());
+        let settings = forwarding::translating(&[family].into(), &["eth0", "eth1"].into());
         settings.iter().map(|setting| format!("{}={}", setting.name, setting.value)).collect()
     };
     let redirects = ["all", "eth0", "eth1"].map(|interface| format!("net/ipv4/conf/{interface}/send_redirects=0"));
     assert_eq!(settings(Family::V4)[0], "net/ipv4/ip_forward=1");
     assert_eq!(settings(Family::V4)[1..], redirects);
-    let of_v6 = ["net/ipv6/conf/eth0/accept_ra=2", "net/ipv6/conf/eth1/accept_ra=2", "net/ipv6/conf/all/forwarding=1"];
-    assert_eq!(settings(Family::V6), of_v6, "before it forwards");
+    assert_eq!(settings(Family::V6), ["net/ipv6/conf/all/forwarding=1"]);
 }
 
 #[test]

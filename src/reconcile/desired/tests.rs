@@ -18,6 +18,7 @@ mod ipvs_alone;
 mod maintenance;
 mod pool;
 mod real_servers;
+mod source_nat;
 
 fn decide_with(inputs: &ReconcileInputs, observed: &KernelState) -> Desired {
     KnownServices::default().desired(inputs, observed, &SlowStart::default(), BootInstant::default())

@@ -44,7 +44,13 @@ fn service() -> impl Strategy<Value = IpvsService> {
     let options = (0..3_usize, 0..2_u32)
         .prop_map(|(scheduler, flags)| ServiceOptions { flags, ..ServiceOptions::plain(&Scheduler::ALL[scheduler], Family::V4) });
     let forward = prop_oneof![Just(Forward::Direct), Just(Forward::Masquerade)];
-    let dest = (0..3_u32, forward).prop_map(|(weight, forward)| Dest { weight, forward, upper_threshold: 0, lower_threshold: 0 });
+    let dest = (0..3_u32, forward).prop_map(|(weight, forward)| Dest {
+        weight,
+        forward,
+        upper_threshold: 0,
+        lower_threshold: 0,
+        conntrack: false,
+    });
     let dest_key = (20_u8..24).prop_map(|host| DestKey { address: address(host), port: 80 });
     (options, btree_map(dest_key, dest, 0..4)).prop_map(|(options, dests)| IpvsService { options, dests })
 }
@@ -241,7 +247,7 @@ fn steps_come_in_the_order_of_the_invariants() {
 fn drift_is_reported_with_what_was_found() {
     let key = ServiceKey::Address { protocol: Protocol::Tcp, address: address(1), port: 80 };
     let dest = DestKey { address: address(21), port: 80 };
-    let nat = Dest { weight: 5, forward: Forward::Masquerade, upper_threshold: 9, lower_threshold: 0 };
+    let nat = Dest { weight: 5, forward: Forward::Masquerade, upper_threshold: 9, lower_threshold: 0, conntrack: false };
     let options = ServiceOptions::plain(&Scheduler::Rr, Family::V4);
     let service = IpvsService { options: options.clone(), dests: [(dest, nat)].into() };
     let observed = KernelState { services: BTreeMap::from([(key, service)]).into(), ..KernelState::default() };

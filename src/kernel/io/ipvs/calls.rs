@@ -3,6 +3,7 @@
 use super::{
     frame::KernelRefusal,
     socket::{Dumped, RequestResult, Socket},
+    tracked,
     wire::{self, Listed},
 };
 use crate::{
@@ -116,12 +117,20 @@ impl Ipvs {
                 return steps.iter().map(|step| fail(step)).collect();
             }
         };
-        let requests: Vec<Vec<_>> = steps.iter().map(|step| wire::change(family, step)).collect();
-        let counts: Vec<usize> = requests.iter().map(Vec::len).collect();
-        let requests: Vec<_> = requests.into_iter().flatten().collect();
-        let mut answers = socket.pipeline(&requests).await.into_iter();
-        let of_steps = steps.iter().zip(counts).map(|(step, count)| (step, answers.by_ref().take(count).collect()));
-        let failures: Vec<StepFailure> = of_steps.filter_map(|(step, answers)| failure(step, answers)).collect();
+        let mut failures = Vec::new();
+        for run in steps.chunk_by(|one, next| !tracked::is_tracked(one) && !tracked::is_tracked(next)) {
+            if tracked::is_tracked(run[0]) {
+                failures.extend(failure(run[0], vec![tracked::change(run[0])]));
+                tokio::task::coop::consume_budget().await;
+                continue;
+            }
+            let requests: Vec<Vec<_>> = run.iter().map(|step| wire::change(family, step)).collect();
+            let counts: Vec<usize> = requests.iter().map(Vec::len).collect();
+            let requests: Vec<_> = requests.into_iter().flatten().collect();
+            let mut answers = socket.pipeline(&requests).await.into_iter();
+            let of_steps = run.iter().zip(counts).map(|(step, count)| (step, answers.by_ref().take(count).collect()));
+            failures.extend(of_steps.filter_map(|(step, answers)| failure(step, answers)));
+        }
         if !failures.iter().any(|failure| matches!(failure.error, StepError::Unanswered(_))) {
             self.idle = Some((socket, family));
         }
@@ -223,6 +232,7 @@ async fn read_dests(
         Ok(())
     });
     let dumped = dumped.await?;
+    tracked::read_flags(service, &mut dests);
     Ok((dumped == Dumped::Whole).then_some(dests))
 }
 

@@ -10,6 +10,7 @@ mod listing;
 mod slices;
 pub(crate) mod socket;
 mod summary;
+mod tracked;
 pub(crate) mod wire;
 
 pub use calls::load_modules;

@@ -146,7 +146,7 @@ fn service_key(key: &ServiceKey) -> Attributes {
     }
 }
 
-const fn protocol_number(protocol: Protocol) -> u16 {
+pub(crate) const fn protocol_number(protocol: Protocol) -> u16 {
     match protocol {
         Protocol::Tcp => PROTOCOL_TCP,
         Protocol::Udp => PROTOCOL_UDP,
@@ -320,6 +320,7 @@ pub fn read_dest(payload: &[u8], service: &ServiceKey) -> Result<(DestKey, Dest)
         forward: read_forward(forward.ok_or(INCOMPLETE)?, tunnel),
         upper_threshold: upper.ok_or(INCOMPLETE)?,
         lower_threshold: lower.ok_or(INCOMPLETE)?,
+        conntrack: false,
     };
     Ok((key, dest))
 }

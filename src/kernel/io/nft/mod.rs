@@ -2,6 +2,7 @@
 
 pub mod accept;
 pub mod batch;
+mod fields;
 mod keys;
 pub mod segments;
 mod socket;

@@ -1,114 +1,202 @@
-//! Connections to some real servers come from the director's own address, so that their answers need no route (`source_nat` in a cluster file).
+//! The table `lvs-agent-nat`: masquerades connections to `source_nat` servers, and no others.
 //!
+//! With one service it is just this, in `ip` or `ip6`:
 //! ```text
-//! table ip lvs-agent-nat {
-//!     set servers { type ipv4_addr . inet_service; }
-//!     chain translate {
-//!         type nat hook postrouting priority srcnat;
-//!         ip daddr . th dport @servers masquerade
-//!     }
+//! chain translate {
+//!     type nat hook postrouting priority srcnat;
+//!     ct original ip daddr . ct original proto-dst @masqueraded accept
+//!     ip daddr . th dport @masqueraded masquerade
 //! }
 //! ```
-//! The same of `ip6`.
+//! [`CHAINS`] has all rules. A rule exists only while its set has elements, and a chain only while
+//! it has rules.
 
 use super::{
     Batch, NftError, Socket,
-    batch::{NEW_CHAIN, NEW_RULE, NEW_SET, chain, expression, load, lookup, named, number, octets, rule},
+    batch::{ACCEPT, NEW_CHAIN, NEW_RULE, NEW_SET, chain, expression, lookup, named, number, rule, verdict},
+    fields::{FIRST_REGISTER, Field},
     keys::{add_keys, keys},
 };
 use crate::kernel::{Family, io::ipvs::frame::Attributes};
+use Field::{Destination, Mark, OriginalDestination, OriginalPort, Port, Protocol};
 use netlink_packet_core::{NLM_F_APPEND, NLM_F_CREATE, NLM_F_REQUEST};
-use std::{
-    collections::BTreeSet,
-    net::{IpAddr, SocketAddr},
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 const TABLE: &str = "lvs-agent-nat";
-const SERVERS: &str = "servers";
-const CHAIN: &str = "translate";
-const POSTROUTING: u32 = 4; // NF_INET_POST_ROUTING
-const SOURCE_NAT: i32 = 100; // NF_IP_PRI_NAT_SRC
-const FIRST_REGISTER: u32 = 8; // NFT_REG32_00, of four bytes
+const SERVERS: &str = "masqueraded";
 
-/// What a family's packets and numbers look like.
-struct Shape {
-    /// `NFPROTO_*`
-    protocol: u8,
-    /// Where the destination address is in the header (RFC 791, RFC 8200), and its length.
-    address: [u32; 2],
-    /// nft's own number of the type `ipv4_addr . inet_service` or `ipv6_addr . inet_service`.
-    kind: u32,
+struct Chain {
+    name: &'static str,
+    kind: &'static str,
+    /// `NF_INET_*`
+    hook: u32,
+    priority: i32,
+    /// Each rule looks these fields up in the named set.
+    rules: &'static [(&'static [Field], &'static str, Action)],
 }
 
-const fn shape(family: Family) -> Shape {
-    match family {
-        Family::V4 => Shape { protocol: 2, address: [16, 4], kind: 7 << 6 | 13 },
-        Family::V6 => Shape { protocol: 10, address: [24, 16], kind: 8 << 6 | 13 },
+#[derive(Clone, Copy)]
+enum Action {
+    Accept,
+    /// Masquerades if the packet goes to one of [`SERVERS`].
+    Masquerade,
+    /// Has no effect on a packet that already has a conntrack entry.
+    NoTrack,
+}
+
+const CHAINS: [Chain; 3] = [
+    // Services are tried in IPVS's order: by mark, by port, then those on all ports.
+    Chain {
+        name: "translate",
+        kind: "nat",
+        hook: 4,       // postrouting
+        priority: 100, // srcnat
+        rules: &[
+            // Addressed to the server itself, as health checks are.
+            (&[OriginalDestination, OriginalPort], SERVERS, Action::Accept),
+            (&[Mark, Destination, Port], "plain-marks", Action::Accept),
+            (&[Mark], "translated-marks", Action::Masquerade),
+            (&[OriginalDestination, Protocol, OriginalPort, Destination, Port], "plain-ports", Action::Accept),
+            (&[OriginalDestination, Protocol, OriginalPort], "translated-ports", Action::Masquerade),
+            (&[OriginalDestination, Protocol, Destination, Port], "plain-vips", Action::Accept),
+            (&[Destination, Port], SERVERS, Action::Masquerade),
+        ],
+    },
+    Chain {
+        name: "untracked",
+        kind: "filter",
+        hook: 0,        // prerouting
+        priority: -300, // raw
+        rules: &[
+            (&[Destination, Protocol, Port], "untracked-ports", Action::NoTrack),
+            (&[Destination, Protocol], "untracked-vips", Action::NoTrack),
+        ],
+    },
+    // After the rules that set marks, before the firewall: invalid packets become untracked.
+    Chain {
+        name: "one-way",
+        kind: "filter",
+        hook: 1, // input
+        priority: -140,
+        rules: &[
+            (&[Mark], "one-way-marks", Action::NoTrack),
+            (&[Destination, Protocol, Port], "one-way-ports", Action::NoTrack),
+            (&[Destination, Protocol], "one-way-vips", Action::NoTrack),
+        ],
+    },
+];
+
+/// The keys of each set that has any.
+pub struct Sets(BTreeMap<&'static str, Vec<Vec<u8>>>);
+
+impl Sets {
+    /// Parses the value of a setting. `None`: an element fits no set.
+    pub fn parse(family: Family, value: &str) -> Option<Self> {
+        let (mut sets, layouts) = (BTreeMap::<_, Vec<_>>::new(), layouts());
+        for element in value.split_whitespace() {
+            let (name, key) = element.split_once('=')?;
+            let (name, fields) = layouts.get_key_value(name)?;
+            sets.entry(*name).or_default().push(Field::encode(fields, family, key)?);
+        }
+        Some(Self(sets))
     }
 }
 
-/// The servers, each with its port; none where there is no such table.
-pub fn servers(family: Family) -> Result<BTreeSet<SocketAddr>, NftError> {
-    Ok(keys(shape(family).protocol, TABLE, SERVERS)?.iter().filter_map(|key| server(key)).collect())
+/// The fields of each set, by name.
+fn layouts() -> BTreeMap<&'static str, &'static [Field]> {
+    CHAINS.iter().flat_map(|chain| chain.rules).map(|(fields, set, _)| (*set, *fields)).collect()
 }
 
-/// The address, and the port in the first half of what follows.
-fn server(key: &[u8]) -> Option<SocketAddr> {
-    let (address, port) = match *key {
-        [a, b, c, d, high, low, _, _] => (IpAddr::from([a, b, c, d]), [high, low]),
-        [ref address @ .., high, low, _, _] => (<[u8; 16]>::try_from(address).ok()?.into(), [high, low]),
-        _ => return None,
-    };
-    Some(SocketAddr::new(address, u16::from_be_bytes(port)))
+/// `NFPROTO_*`
+const fn protocol(family: Family) -> u8 {
+    match family {
+        Family::V4 => 2,
+        Family::V6 => 10,
+    }
 }
 
-/// These servers, and no others, see connections come from this machine. None: the table goes.
-pub fn set_servers(family: Family, servers: &BTreeSet<SocketAddr>) -> Result<(), NftError> {
-    Socket::open()?.commit(|first| batch(family, servers, first))
+/// The table's contents as the value of a setting; empty if there is no table.
+pub fn read(family: Family) -> Result<String, NftError> {
+    let mut elements = BTreeSet::new();
+    for (set, fields) in layouts() {
+        let keys = keys(protocol(family), TABLE, set)?;
+        elements.extend(keys.iter().filter_map(|key| Some(format!("{set}={}", Field::decode(fields, family, key)?))));
+    }
+    Ok(Vec::from_iter(elements).join(" "))
 }
 
-fn batch(family: Family, servers: &BTreeSet<SocketAddr>, first: u32) -> Batch {
-    let Shape { protocol, address: [offset, length], kind } = shape(family);
+/// Replaces the table in one transaction. Without elements it is removed.
+pub fn write(family: Family, sets: &Sets) -> Result<(), NftError> {
+    Socket::open()?.commit(|first| batch(family, sets, first))
+}
+
+fn batch(family: Family, Sets(sets): &Sets, first: u32) -> Batch {
+    let (protocol, layouts) = (protocol(family), layouts());
+    let id = |set: &str| (1..).zip(layouts.keys()).find(|(_, name)| **name == set).map_or(0, |(id, _)| id);
     let mut batch = Batch::begin(first);
     batch.remove_table(protocol, TABLE);
-    if servers.is_empty() {
+    if sets.is_empty() {
         return batch.end();
     }
     batch.make_table(protocol, TABLE);
-    let mut message = |kind, flags, attributes: &Attributes| batch.put(kind, NLM_F_REQUEST | flags, protocol, attributes);
-    message(NEW_CHAIN, NLM_F_CREATE, &chain(TABLE, CHAIN, "nat", POSTROUTING, SOURCE_NAT));
-    let set = number(number(number(named(TABLE).put_text(2, SERVERS), 3, 0), 4, kind), 5, length + 4);
-    message(NEW_SET, NLM_F_CREATE, &number(set, 10, 1));
-    let expressions = [
-        load(FIRST_REGISTER, 1, offset, length),
-        load(FIRST_REGISTER + length / 4, 2, 2, 2),
-        lookup(FIRST_REGISTER, SERVERS, 1, false),
-        expression("masq", &Attributes::default()),
-    ];
-    message(NEW_RULE, NLM_F_CREATE | NLM_F_APPEND, &rule(TABLE, CHAIN, &expressions));
-    let key = |server: &SocketAddr| [octets(server.ip()), server.port().to_be_bytes().to_vec(), vec![0; 2]].concat();
-    add_keys(&mut batch, protocol, TABLE, SERVERS, &servers.iter().map(key).collect::<Vec<_>>());
+    for (name, keys) in sets {
+        let (kind, length) = Field::key_type(layouts[name], family);
+        let set = number(number(number(named(TABLE).put_text(2, name), 3, 0), 4, kind), 5, length);
+        batch.put(NEW_SET, NLM_F_REQUEST | NLM_F_CREATE, protocol, &number(set, 10, id(name)));
+        add_keys(&mut batch, protocol, TABLE, name, keys);
+    }
+    let is_in = |fields, set| [Field::load(fields, family), vec![lookup(FIRST_REGISTER, set, id(set), false)]].concat();
+    let bare = |name| vec![expression(name, &Attributes::default())];
+    for Chain { name, kind, hook, priority, rules } in CHAINS {
+        let rules: Vec<_> = rules.iter().filter(|(_, set, _)| sets.contains_key(set)).collect();
+        if !rules.is_empty() {
+            batch.put(NEW_CHAIN, NLM_F_REQUEST | NLM_F_CREATE, protocol, &chain(TABLE, name, kind, hook, priority));
+        }
+        for &(fields, set, action) in rules {
+            let then = match action {
+                Action::Accept => vec![verdict(ACCEPT)],
+                Action::Masquerade if set == SERVERS => bare("masq"),
+                Action::Masquerade => [is_in(layouts[SERVERS], SERVERS), bare("masq")].concat(),
+                Action::NoTrack => bare("notrack"),
+            };
+            let rule = rule(TABLE, name, &[is_in(fields, set), then].concat());
+            batch.put(NEW_RULE, NLM_F_REQUEST | NLM_F_CREATE | NLM_F_APPEND, protocol, &rule);
+        }
+    }
     batch.end()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kernel::io::{
-        ipvs::frame::frames,
-        nft::{batch::NEW_ELEMENTS, keys::read},
+    use crate::{
+        kernel::{
+            ServiceKey,
+            io::ipvs::frame::frames,
+            settings::source_nat::{Element, tables},
+        },
+        model,
     };
 
     #[test]
-    fn what_a_batch_puts_into_the_set_is_read_from_it() {
-        for (family, of) in [(Family::V4, "10.0.0.21:80 10.0.0.22:8080"), (Family::V6, "[2001:db8::21]:80")] {
-            let servers: BTreeSet<SocketAddr> = of.split(' ').map(|server| server.parse().unwrap()).collect();
-            let mut found = Vec::new();
-            for frame in frames(&batch(family, &servers, 1).bytes).map(Result::unwrap).filter(|frame| frame.kind == NEW_ELEMENTS)
-            {
-                read(&frame.payload[4..], &mut found).unwrap();
-            }
-            assert_eq!(found.iter().filter_map(|key| server(key)).collect::<BTreeSet<_>>(), servers);
+    fn every_element_round_trips_and_gets_its_rule() {
+        for (family, vip, server) in
+            [(Family::V4, "10.0.0.100", "10.0.0.21:80"), (Family::V6, "2001:db8::1", "[2001:db8::21]:80")]
+        {
+            let (address, server) = (vip.parse().unwrap(), server.parse().unwrap());
+            let [port, all] = [443, 0].map(|port| ServiceKey::Address { protocol: model::Protocol::Sctp, address, port });
+            let mark = ServiceKey::Mark { mark: 0x1_0002, family };
+            let mut elements = vec![Element::Server(server), Element::Translated(mark), Element::Translated(port)];
+            elements.extend([mark, port, all].into_iter().flat_map(|key| [Element::Plain(key, server), Element::OneWay(key)]));
+            elements.extend([port, all].map(Element::Untracked));
+            let value = tables(&elements).remove(0).value;
+            let sets = Sets::parse(family, &value).unwrap();
+            let text = |(set, keys): (&&str, &Vec<Vec<u8>>)| {
+                format!("{set}={}", Field::decode(layouts()[set], family, &keys[0]).unwrap())
+            };
+            assert_eq!(sets.0.iter().map(text).collect::<Vec<_>>().join(" "), value);
+            let batch = batch(family, &sets, 1);
+            assert_eq!(frames(&batch.bytes).filter(|frame| frame.as_ref().unwrap().kind == NEW_RULE).count(), 12);
         }
     }
 }

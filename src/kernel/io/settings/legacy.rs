@@ -38,7 +38,7 @@ pub(super) fn read(data_dir: &Path) -> Result<Vec<Former>, FileFault> {
         let convert = |(name, original): (String, i64)| {
             Some((format!("{directory}/{name}"), (original.to_string(), value_set(&name)?.to_owned())))
         };
-        records.push(Former { version, boot, values: values.into_iter().filter_map(convert).collect() });
+        records.push(Former { version, boot, values: values.into_iter().filter_map(convert).collect(), ..Former::default() });
     }
     Ok(records)
 }

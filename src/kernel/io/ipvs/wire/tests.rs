@@ -152,7 +152,7 @@ fn services_are_written_as_ipvsadm_writes_them() {
 #[test]
 fn destinations_are_written_as_ipvsadm_writes_them() {
     let both = [attribute::SERVICE, attribute::DEST];
-    let limited = Dest { weight: 0, forward: Forward::Direct, upper_threshold: 10, lower_threshold: 5 };
+    let limited = Dest { weight: 0, forward: Forward::Direct, upper_threshold: 10, lower_threshold: 5, conntrack: false };
     let seven = Dest::plain(Weight(7), ForwardMethod::Dr);
     assert_part_of(&step(&IpvsStep::AddDest(tcp(), server(), seven)), &bytes(ADD_DEST), &both);
     assert_part_of(&step(&IpvsStep::EditDest(tcp(), server(), limited)), &bytes(EDIT_DEST), &both);
@@ -161,7 +161,7 @@ fn destinations_are_written_as_ipvsadm_writes_them() {
 #[test]
 fn a_destination_is_quiesced_as_it_is_before_it_is_removed() {
     let both = [attribute::SERVICE, attribute::DEST];
-    let limited = Dest { weight: 7, forward: Forward::Direct, upper_threshold: 10, lower_threshold: 5 };
+    let limited = Dest { weight: 7, forward: Forward::Direct, upper_threshold: 10, lower_threshold: 5, conntrack: false };
     let [edit, remove] = &change(FAMILY, &IpvsStep::RemoveDest(tcp(), server(), limited))[..] else { panic!("not two requests") };
     assert_part_of(&payload(edit, FAMILY, 0x5), &bytes(EDIT_DEST), &both);
     assert_part_of(&payload(remove, FAMILY, 0x5), &bytes(REMOVE_DEST), &both);
@@ -191,7 +191,7 @@ fn services_of_the_kernel_are_read() {
 
 #[test]
 fn destinations_and_information_are_read() {
-    let limited = Dest { weight: 0, forward: Forward::Direct, upper_threshold: 10, lower_threshold: 5 };
+    let limited = Dest { weight: 0, forward: Forward::Direct, upper_threshold: 10, lower_threshold: 5, conntrack: false };
     assert_eq!(read_dest(&bytes(DEST), &tcp()).unwrap(), (server(), limited));
     assert_eq!(read_info(&bytes(INFO)).unwrap(), (0x010201, 4096));
     let family = "01020000090002004950565300000000060001001600000008000300010000000800040000000000";
