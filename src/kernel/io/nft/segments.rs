@@ -2,14 +2,16 @@
 //!
 //! ```text
 //! table ip lvs-agent-mss-eth0 {
-//!     set vips-1400 { type ipv4_addr; }
+//!     set mss-1400 { type ipv4_addr; }
 //!     chain answers {
-//!         type filter hook output priority mangle;
-//!         ip saddr @vips-1400 tcp flags & syn != 0 tcp option maxseg size set 1400
+//!         type filter hook postrouting priority srcnat + 10;
+//!         ip saddr @mss-1400 tcp flags & syn != 0 tcp option maxseg size set 1400
 //!     }
 //! }
 //! ```
-//! The same of `ip6`. The kernel makes a segment size smaller by this, never greater (`nft_exthdr_tcp_set_eval` in net/netfilter/nft_exthdr.c).
+//! The same of `ip6`. The hook is after NAT, where a response from a container has the VIP as its
+//! source again. The kernel only ever lowers the size (`nft_exthdr_tcp_set_eval` in
+//! net/netfilter/nft_exthdr.c).
 
 use super::{
     Batch, NftError, Socket,
@@ -21,8 +23,8 @@ use netlink_packet_core::{NLM_F_APPEND, NLM_F_CREATE, NLM_F_REQUEST};
 use std::{collections::BTreeSet, fs, net::IpAddr};
 
 const CHAIN: &str = "answers";
-const LOCAL_OUT: u32 = 3; // NF_INET_LOCAL_OUT
-const MANGLE: i32 = -150; // NF_IP_PRI_MANGLE
+const POSTROUTING: u32 = 4; // NF_INET_POST_ROUTING
+const AFTER_NAT: i32 = 110; // NF_IP_PRI_NAT_SRC + 10
 const REGISTER: u32 = 1; // NFT_REG_1
 /// What the longest tunnel takes of a packet: an IPv6 header, UDP, and GUE with a remote checksum.
 const TUNNEL_BYTES: u32 = 60;
@@ -78,9 +80,10 @@ fn segment_bytes(family: Family, mtu: u32) -> u16 {
     u16::try_from(room.max(LEAST)).unwrap_or(u16::MAX)
 }
 
-/// The name has the size, so that a table for another MTU is not taken for one that is right.
+/// The name has the size, so that a table for another MTU is replaced. So is the table of an older
+/// version, which hooks output only and calls its set `vips-` and the size.
 fn set_name(size: u16) -> String {
-    format!("vips-{size}")
+    format!("mss-{size}")
 }
 
 fn batch(family: Family, table: &str, size: u16, vips: &BTreeSet<IpAddr>, first: u32) -> Batch {
@@ -93,7 +96,7 @@ fn batch(family: Family, table: &str, size: u16, vips: &BTreeSet<IpAddr>, first:
     }
     batch.make_table(protocol, table);
     let mut message = |kind, flags, attributes: &Attributes| batch.put(kind, NLM_F_REQUEST | flags, protocol, attributes);
-    message(NEW_CHAIN, NLM_F_CREATE, &chain(table, CHAIN, "filter", LOCAL_OUT, MANGLE));
+    message(NEW_CHAIN, NLM_F_CREATE, &chain(table, CHAIN, "filter", POSTROUTING, AFTER_NAT));
     let set = number(number(number(named(table).put_text(2, &name), 3, 0), 4, kind), 5, length);
     message(NEW_SET, NLM_F_CREATE, &number(set, 10, 1));
     let expressions = [
