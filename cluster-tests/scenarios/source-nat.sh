@@ -1,0 +1,98 @@
+#!/bin/bash
+# source_nat on one service changes nothing for the others, by IPv4 and IPv6: direct routing passes a stateful firewall, reused ports do not wait, and plain NAT to the same server and port keeps the client's address.
+# lab: --both-kernels --packages nft:nftables,socat:socat
+. "$(dirname "$0")/lib.sh"
+. "$(dirname "$0")/lib/services.sh"
+
+for host in c d1 d2 r1 r2 r3; do has_v6 $host; done
+on r1 socat TCP6-LISTEN:9000,fork,reuseaddr SYSTEM:'echo $SOCAT_PEERADDR' >/dev/null 2>&1 &
+# firewall STATES: drops packets for the direct-routing ports unless they are in one of these states.
+firewall() {
+  for host in d1 d2; do
+    on $host nft "add table inet host; delete table inet host; table inet host {
+      chain marks { type filter hook prerouting priority mangle; tcp dport 9003 meta mark set 3; tcp dport 9004 meta mark set 4; }
+      chain input { type filter hook input priority 0; ct state invalid drop; tcp dport { 7, 80 } ct state != { $1 } drop; }
+    }"
+  done
+}
+# peer VIP PORT: the last group of the address that the server sees.
+peer() { on c timeout 1 socat -u "TCP:$1:$2" - | sed 's/.*:0*//; s/]//'; }
+sees() { [ "$(peer "$1" "$2")" = "$3" ]; }
+# The slowest of three requests from ports that were just used, in milliseconds.
+NEXT_PORT=40000
+reused() {
+  local round port
+  for round in first second; do
+    for port in 1 2 3; do
+      on c curl -s -o /dev/null -m 3 --local-port $((NEXT_PORT + port)) -w '%{time_total}\n' "$1"
+    done >"$SCRATCH/$round"
+    sleep 0.2
+  done
+  NEXT_PORT=$((NEXT_PORT + 3))
+  SLOWEST=$(sort -n "$SCRATCH/second" | awk 'END { printf "%d", $1 * 1000 }')
+}
+# others WHEN: the services without source_nat behave as if they were alone.
+others() {
+  local vip
+  for vip in "$VIP" "[$V6]"; do
+    expect_eq "$1, $vip: failed requests by direct routing" "$(value failed "$(on c probe http "http://$vip/" --every 20 --for 0.3)")" 0
+    reused "http://$vip/"
+    expect_le "$1, $vip: a reused port by direct routing (ms)" "$SLOWEST" 100
+    reused "http://$vip:8080/"
+    expect_le "$1, $vip: a reused port by plain NAT (ms)" "$SLOWEST" 100
+  done
+  expect_eq "$1: the client that plain NAT shows by IPv4" "$(peer "$VIP" 9000)" a
+  expect_eq "$1: and by IPv6" "$(peer "[$V6]" 9000)" 10
+}
+plain() {
+  group "$VIP" $V6 10.0.0.99 2001:db8::99
+  service direct 'port = 80' && server r1 && server r2 && server6 r1 && server6 r2
+  service web 'port = 8080' 'forward = "nat"' && server r3 'port = 80' && server6 r3 'port = 80'
+  service plain 'port = 9000' 'forward = "nat"' && server r1 && server6 r1
+}
+snat() { service "$1" "$2" 'forward = "nat"' 'source_nat = true' "${@:3}"; }
+conntrack() { on "$(holder)" sysctl -n net.ipv4.vs.conntrack; }
+
+expect "the cluster serves at first" wait_until 20 serves
+active=$(holder)
+as_ipv4=$(printf %x $((10 + ${active#d}))) as_ipv6=1${active#d}
+firewall 'new, established'
+applied "without source_nat" < <(plain)
+others alone
+
+ipv4() { plain && snat four 'port = 9001' "addresses = [\"$VIP\"]" && server r1 'port = 9000' "weight = $1"; }
+applied "source_nat by IPv4" < <(ipv4 1)
+expect_eq "IPv4: the server sees the director" "$(peer "$VIP" 9001)" "$as_ipv4"
+expect_eq "IPv4: conntrack for all services" "$(conntrack)" 0
+others "beside IPv4"
+applied "a new weight" < <(ipv4 2)
+expect_eq "IPv4: the server still sees the director" "$(peer "$VIP" 9001)" "$as_ipv4"
+on "$active" ipvsadm -e -t "$VIP:9001" -r 10.0.0.21:9000 -m -w 2
+expect "IPv4: also after ipvsadm has cleared the destination's flag" wait_until 5 sees "$VIP" 9001 "$as_ipv4"
+
+firewall 'new, established, untracked'
+families() { plain && snat both 'port = 9001' && server r1 'port = 9000' && server6 r1 'port = 9000'; }
+applied "source_nat by both families" < <(families)
+expect_eq "both: the server sees the director by IPv4" "$(peer "$VIP" 9001)" "$as_ipv4"
+expect_eq "both: and by IPv6" "$(peer "[$V6]" 9001)" "$as_ipv6"
+others "beside IPv6"
+
+with_marks() {
+  families
+  snat marked 'mark = 3' && server r1 'port = 9000' && server6 r1 'port = 9000'
+  service marked-direct 'mark = 4' && server r2 && server6 r2
+}
+applied "services by mark" < <(with_marks)
+on r2 socat TCP6-LISTEN:9004,fork,reuseaddr SYSTEM:'read -r line; echo $line' >/dev/null 2>&1 &
+sleep 0.2
+expect_eq "marks: the server sees the director" "$(peer "$VIP" 9003) $(peer "[$V6]" 9003)" "$as_ipv4 $as_ipv6"
+for vip in "$VIP" "[$V6]"; do
+  expect_eq "marks, $vip: direct routing echoes" "$(echo hello | on c timeout 1 socat - "TCP:$vip:9004")" hello
+done
+others "beside marks"
+expect "nft lists the tables" said on "$active" nft list table ip6 lvs-agent-nat
+
+applied "without source_nat again" < <(plain)
+expect_eq "conntrack for all services at the end" "$(conntrack)" 0
+expect_eq "tables that are left" "$(on "$active" nft list tables | grep -c lvs-agent-nat)" 0
+expect "no agent panicked" no_panic
