@@ -18,7 +18,10 @@ use lvs_agent::{
 use std::{ffi::OsString, path::Path, process::ExitCode};
 
 fn main() -> ExitCode {
-    let args = Args::parse();
+    let args = match Args::try_parse() {
+        Ok(args) => args,
+        Err(error) => return cli::wrong_usage(&error),
+    };
     match &args.command {
         CliCommand::Run(log) => ended(&args, log, |config| start_guard(config, |process| args.for_child(process, log))),
         CliCommand::Worker(log) => ended(&args, log, |config| start_worker(config, &args)),

@@ -166,6 +166,12 @@ pub async fn with_cost<T>(work: impl Future<Output = T>) -> (T, Duration) {
     (done, Duration::from_micros(cost_us))
 }
 
+/// Calls `work`, and returns the processor time that it took with its result.
+pub fn cost_of<T>(work: impl FnOnce() -> T) -> (T, Duration) {
+    let begun = thread_cpu_us();
+    (work(), Duration::from_micros(thread_cpu_us().saturating_sub(begun)))
+}
+
 /// Waits until then; for ever where nothing is due. Cancel-safe.
 pub async fn sleep_until_some(due: Option<Instant>) {
     match due {

@@ -20,19 +20,24 @@ use crate::{
         TokenMade, TokenRequest, TokenStatus, UpgradeStatus, VipsAdmin, WithdrawAnswer, ZeroRequest,
     },
     base::{build, shared::Shared},
+    clock::{BootClock, Clock, unix_ms},
     config::AgentConfig,
     events::EventHistory,
     kernel::listing::{IpvsState, WantedConnections},
     link::{codec, token::JoinToken},
     members::Backup,
-    model::{IdentityName, Level, NodeName, Roles, ServiceName, TokenId, VipName},
+    model::{IdentityName, Level, NodeName, Problem, Roles, ServiceName, TokenId, VipName},
     raft::{Committed, ProposeError},
     rules::{Command, CommandRefusal, RuleSet, RulesEdit, SecurityChange, Warning},
-    status::{self, WITHDRAWN_HERE, other_guard, warnings::warnings},
+    status::{self, conditions::node::LocalProblem, warnings::warnings},
     verify::{Answer, Question, Verification},
 };
 use async_trait::async_trait;
-use std::{net::SocketAddr, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    net::SocketAddr,
+    sync::{Arc, Mutex, PoisonError},
+};
 use tokio::{
     sync::{mpsc, oneshot, watch},
     task::spawn_blocking,
@@ -44,6 +49,8 @@ pub struct Agent {
     config: Arc<AgentConfig>,
     seen: Seen,
     orders: mpsc::Sender<Order>,
+    /// By code, the start times of the problems that last as long as this worker.
+    first_seen: Mutex<BTreeMap<&'static str, u64>>,
 }
 
 /// What the API sees of the worker's life.
@@ -61,7 +68,7 @@ pub struct Seen {
 impl Agent {
     /// `orders` go to the worker's main loop.
     pub fn new(config: Arc<AgentConfig>, seen: Seen, orders: mpsc::Sender<Order>) -> Self {
-        Self { config, seen, orders }
+        Self { config, seen, orders, first_seen: Mutex::default() }
     }
 
     fn member(&self) -> Result<Arc<Member>, AdminError> {
@@ -100,8 +107,12 @@ impl RulesAdmin for Agent {
             },
             Err(why) => Status::without_member(self.config.node.clone(), &why),
         };
-        status.problems.extend(other_guard(&self.seen.guard_version, build::version()));
-        status.problems.extend(self.seen.withdrawn.borrow().then(|| WITHDRAWN_HERE.to_owned()));
+        let (guard, program) = (self.seen.guard_version.clone(), build::version().to_owned());
+        let old_guard = (guard != program).then_some(LocalProblem::OldGuard { guard, program });
+        for problem in old_guard.into_iter().chain(self.seen.withdrawn.borrow().then_some(LocalProblem::Withdrawn)) {
+            let mut first_seen = self.first_seen.lock().unwrap_or_else(PoisonError::into_inner);
+            status.add(&problem, *first_seen.entry(problem.code()).or_insert_with(|| unix_ms(BootClock.unix_now())));
+        }
         status.guard_version = Some(self.seen.guard_version.clone());
         status.no_fence.clone_from(&self.seen.no_fence.borrow());
         status
@@ -334,56 +345,4 @@ impl SecurityAdmin for Agent {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::model::Access;
-
-    fn seen() -> Seen {
-        let (stage, withdrawn) = (watch::channel(Stage::Outside).1, watch::channel(false).1);
-        Seen { guard_version: build::version().to_owned(), stage, withdrawn, no_fence: watch::channel(None).1 }
-    }
-
-    #[tokio::test]
-    async fn a_guard_of_another_version_and_a_withdrawal_are_problems_of_this_node() {
-        let text = "node = \"r1\"\nroles = [\"real-server\"]\naddress = \"10.0.0.21\"\n";
-        let config = Arc::new(AgentConfig::parse("agent.toml", text, "r1").unwrap());
-        let no_fence = watch::channel(Some("no nftables".to_owned())).1;
-        let seen = Seen { guard_version: "0.0.9".to_owned(), withdrawn: watch::channel(true).1, no_fence, ..seen() };
-        let status = Agent::new(config, seen, mpsc::channel(1).0).status(None).await;
-        assert_eq!(status.guard_version.as_deref(), Some("0.0.9"));
-        assert_eq!(status.no_fence.as_deref(), Some("no nftables"));
-        assert!(status.problems[1].starts_with("the guard of this node runs version 0.0.9"), "{:?}", status.problems);
-        assert_eq!(status.problems[2], WITHDRAWN_HERE);
-    }
-
-    #[tokio::test]
-    async fn outside_of_a_cluster_nothing_is_answered_but_what_enters_one() {
-        let text = "node = \"r1\"\nroles = [\"real-server\"]\naddress = \"10.0.0.21\"\n";
-        let config = Arc::new(AgentConfig::parse("agent.toml", text, "r1").unwrap());
-        let agent = Agent::new(config, seen(), mpsc::channel(1).0);
-        let (r2, ann): (NodeName, IdentityName) = ("r2".parse().unwrap(), "ann".parse().unwrap());
-        let roles = Roles::new([crate::model::Role::Witness]).unwrap();
-        let token = TokenRequest { ttl_s: 60, uses: 1, roles: roles.clone() };
-        let identity = IdentityRequest { name: ann.clone(), access: Access::ReadOnly, ttl_s: 60 };
-        let answers = [
-            agent.rules().await.err(),
-            agent.apply(RuleSet::default(), None).await.err(),
-            agent.leave(LeaveRequest::default()).await.err(),
-            agent.leave(LeaveRequest { force: true, confirmed: true }).await.err(),
-            agent.make_token(token).await.err(),
-            agent.tokens().await.err(),
-            agent.revoke_token(TokenId([1; 8])).await.err(),
-            agent.remove_node(r2.clone()).await.err(),
-            agent.allow_node(r2.clone()).await.err(),
-            agent.set_roles(r2, roles).await.err(),
-            agent.rotate_keys().await.err(),
-            agent.rotate_authority().await.err(),
-            agent.make_identity(identity).await.err(),
-            agent.identities().await.err(),
-            agent.revoke_identity(ann).await.err(),
-        ];
-        assert!(answers.iter().all(|answer| *answer == Some(AdminError::NotInCluster)), "{answers:?}");
-        let status = agent.status(None).await;
-        assert_eq!(status.problems, [AdminError::NotInCluster.to_string()]);
-    }
-}
+mod tests;

@@ -3,7 +3,7 @@
 use super::machine_task::Machine;
 use crate::{
     events::{EventHistory, EventQuery, HandedOver},
-    model::NodeName,
+    model::{Level, NodeName},
     raft::RaftNode,
     verify::{Answer, Question},
 };
@@ -13,6 +13,8 @@ use std::collections::BTreeMap;
 const MAX_EVENTS: u32 = 50_000;
 /// And so many of each at least.
 const LEAST_EVENTS: u32 = 500;
+/// Nodes that support this level understand [`Question::EventsAsJson`].
+const EVENTS_AS_JSON: Level = Level(3);
 
 /// What has happened since then, in Unix milliseconds, as all members that are heard have written it down; and how far those that have answered have come in
 /// telling others.
@@ -22,9 +24,13 @@ pub async fn history(machine: &Machine, raft: &RaftNode, since_unix_ms: u64) -> 
     let members = state.nodes.values().map(|record| (record.name.clone(), record.id));
     let (heard, silent): (BTreeMap<_, _>, BTreeMap<_, _>) = members.partition(|(name, _)| is_heard(name));
     let most = (MAX_EVENTS / u32::try_from(heard.len()).unwrap_or(u32::MAX).max(1)).max(LEAST_EVENTS);
-    let answers = machine.ask(raft, heard, Question::Events(EventQuery { since_unix_ms, most })).await;
+    let query = EventQuery { since_unix_ms, most };
+    let max_level = |name: &NodeName| Some(view.nodes.get(name)?.facts.as_ref()?.build.max_level);
+    let (newer, older) = heard.into_iter().partition(|(name, _)| *name == machine.me || max_level(name) >= Some(EVENTS_AS_JSON));
+    let (newer, older) =
+        tokio::join!(machine.ask(raft, newer, Question::EventsAsJson(query)), machine.ask(raft, older, Question::Events(query)));
     let (mut records, mut told) = (Vec::new(), BTreeMap::new());
-    for (node, answer) in answers {
+    for (node, answer) in newer.into_iter().chain(older) {
         let events = answer.and_then(Answer::events).map(|(events, handed_over)| {
             told.insert(node.clone(), handed_over);
             events

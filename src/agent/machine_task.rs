@@ -77,7 +77,14 @@ impl Machine {
                 examined.findings.extend(tables);
                 Ok(Answer::Examined(examined))
             }
-            Question::Events(query) => Ok(Answer::Events(self.events.since(query), self.handed_over.borrow().clone())),
+            Question::Events(query) => {
+                let known = self.events.since(query).into_iter().filter(|event| event.kind.is_of_first_level());
+                Ok(Answer::Events(known.collect(), self.handed_over.borrow().clone()))
+            }
+            Question::EventsAsJson(query) => {
+                let json = self.events.since(query).into_iter().filter_map(|event| serde_json::to_string(&event).ok());
+                Ok(Answer::EventsAsJson(json.collect(), self.handed_over.borrow().clone()))
+            }
             Question::Connections => {
                 // Whoever asked waits no longer, and others have questions, too.
                 let listed = timeout(CONNECTIONS_WITHIN, connections_to(self.held_vips())).await;
@@ -152,7 +159,7 @@ impl Machine {
     ) -> Vec<(NodeName, Result<Answer, String>)> {
         let within = match question {
             Question::Verify | Question::Ipvs | Question::IpvsState(_) => WITHIN,
-            Question::Events(_) => EVENTS_WITHIN,
+            Question::Events(_) | Question::EventsAsJson(_) => EVENTS_WITHIN,
             Question::Connections => CONNECTIONS_WITHIN,
             Question::OpenConnections => OPEN_CONNECTIONS_WITHIN,
         };

@@ -1,8 +1,10 @@
 //! Everything a worker runs while its node is a member of a cluster, from start to stop or leave.
 
+mod condition_task;
+mod status;
+
 use super::{
     event_task::history,
-    fan_out_task,
     machine_task::Machine,
     member_error::MemberError,
     own_counters_task::ZeroCounters,
@@ -14,22 +16,22 @@ use super::{
     wires::{Sink, Wires},
 };
 use crate::{
-    api::{AdminError, CHANGE_DEADLINE, Status},
+    api::{AdminError, CHANGE_DEADLINE},
     base::build,
     clock::{BootClock, Clock, unix_ms},
     config::AgentConfig,
     events::{EventHistory, Troubles},
     gossip::{BuildFacts, ClusterView, Facts, KeyInventory},
-    guard::{GuardChannel, protocol::Remarks},
+    guard::{GuardChannel, GuardProblem},
     health::io::script::ScriptRunner,
     kernel::io::{self as kernel, Linux},
     link::io::files,
     members::{ClusterMember, MemberSettings, NodeIdentity, refuse_clone, renewal_task},
-    model::{NodeId, NodeName, Role, ServiceName},
+    model::{NodeId, NodeName, Role},
     raft::{Committed, RaftNode, RaftView},
     reconcile::{Owned, ReconcileReport},
     rules::{ClusterState, Command, Target},
-    status,
+    status::conditions::StartTimes,
     tasks::Tasks,
     verdict::Observation,
     verify::{Answer, Question},
@@ -78,11 +80,12 @@ pub struct Member {
     own: watch::Receiver<Arc<BTreeMap<Target, Observation>>>,
     report: watch::Receiver<ReconcileReport>,
     troubles: watch::Receiver<Vec<String>>,
-    seen_by_guard: watch::Receiver<Remarks>,
-    untold: watch::Receiver<Vec<String>>,
+    seen_by_guard: watch::Receiver<Vec<GuardProblem>>,
+    untold: watch::Receiver<Troubles>,
     unmoved: watch::Receiver<Troubles>,
     key_files: Arc<Mutex<()>>,
     machine: Machine,
+    start_times: std::sync::Mutex<Arc<StartTimes>>,
 }
 
 impl Member {
@@ -177,11 +180,6 @@ impl Member {
         self.report.borrow().clone()
     }
 
-    /// What a person should know of the cluster.
-    pub fn notes(&self) -> Vec<String> {
-        status::notes(&self.state(), &self.raft_view.borrow())
-    }
-
     /// Whether a leader is known that has a majority behind it.
     pub fn has_quorum(&self) -> bool {
         self.raft_view.borrow().quorum
@@ -195,41 +193,6 @@ impl Member {
     /// Has a member hand a VIP group over, or this node.
     pub async fn hand_over(&self, node: &NodeName, id: NodeId, order: MoveVip) -> Result<VipMoved, String> {
         self.machine.hand_over(self.raft(), (node, id), order).await
-    }
-
-    /// All that this node knows.
-    pub fn status(&self, service: Option<&ServiceName>) -> Status {
-        self.look(service, status::status)
-    }
-
-    /// Looks at everything from which a status is made.
-    pub fn look<T>(&self, service: Option<&ServiceName>, look: impl FnOnce(&status::StatusInput<'_>) -> T) -> T {
-        let state = self.state();
-        let mut interfaces = fan_out_task::interface_problems(&state, &self.config);
-        let Remarks { problems, notes } = self.seen_by_guard.borrow().clone();
-        interfaces.extend(problems);
-        interfaces.extend(self.untold.borrow().iter().cloned());
-        interfaces.extend(self.machine.conditions.all().iter().map(ToString::to_string));
-        let unmoved = self.unmoved.borrow().clone();
-        interfaces.extend(unmoved.iter().map(|(who, why)| format!("{who} {why}; see [[notify]] in agent.toml of this node")));
-        // Not borrowed while the status is made: who has news would wait.
-        let (view, own) = (self.view.borrow().clone(), self.own.borrow().clone());
-        let (raft, report) = (self.raft_view.borrow().clone(), self.report.borrow().clone());
-        look(&status::StatusInput {
-            me: &self.config.node,
-            state: &state,
-            view: &view,
-            raft: &raft,
-            report: &report,
-            own: &own,
-            voters_why: &self.raft().voters_why(),
-            configured: &self.config.roles,
-            interfaces: &interfaces,
-            notes: &notes,
-            troubles: &self.troubles.borrow(),
-            unix_now: BootClock.unix_now(),
-            service,
-        })
     }
 
     /// Starts everything. When it returns, the guard knows who this node is and what the disk says of the membership.
@@ -297,6 +260,7 @@ impl Member {
             unmoved: wires.unmoved.1.clone(),
             key_files: Arc::default(),
             machine: wires.machine(&config, &raft),
+            start_times: Default::default(),
         });
         let parts = Parts {
             config,
@@ -319,6 +283,7 @@ impl Member {
         if let Some(listener) = listener {
             remote.serve(listener, parts.credentials.clone(), &parts.tasks, &parts.shutdown);
         }
+        parts.tasks.spawn("conditions", &parts.shutdown, condition_task::run(member.clone(), parts.shutdown.child_token()));
         Ok((member, parts.start(wires, generation)))
     }
 }

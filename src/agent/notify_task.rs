@@ -5,7 +5,7 @@ use crate::{
     base::{errors::with_sources, io::durable},
     clock::{BootClock, Clock, unix_ms},
     config::AgentConfig,
-    events::{self, Delivery, HandedOver, Notifier, QUEUE},
+    events::{self, Delivery, HandedOver, Notifier, QUEUE, Troubles},
     gossip::ClusterView,
     health::io::script::ScriptRunner,
     model::{Event, NotifyTarget},
@@ -53,7 +53,7 @@ pub struct Telling {
     /// How far this node has come, for the others.
     pub handed_over: watch::Sender<HandedOver>,
     /// What a person should know.
-    pub problems: watch::Sender<Vec<String>>,
+    pub problems: watch::Sender<Troubles>,
 }
 
 impl Telling {
@@ -138,10 +138,10 @@ impl Telling {
     /// Says how far this node has come, and what is wrong.
     async fn say(&self, receivers: &[Receiver]) {
         let deliveries = receivers.iter().map(|receiver| (receiver, receiver.delivery.borrow().clone()));
-        let (mut handed_over, mut problems) = (HandedOver::new(), Vec::new());
+        let (mut handed_over, mut problems) = (HandedOver::new(), Troubles::new());
         for (receiver, Delivery { done_unix_ms, problem }) in deliveries {
             handed_over.insert(receiver.target.key(&self.machine.me), receiver.notifier.progress(done_unix_ms));
-            problems.extend(problem);
+            problems.extend(problem.map(|error| (receiver.target.receiver.to_string(), error)));
         }
         send_news(&self.problems, problems);
         if send_news(&self.handed_over, handed_over.clone()) {

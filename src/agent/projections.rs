@@ -12,6 +12,7 @@ use crate::{
     },
     reconcile::{ReconcileReport, VipsReady},
     rules::{ClusterState, security::PeerKeys},
+    status::conditions::node::LocalProblem,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -41,17 +42,15 @@ pub fn sync_interface(state: &ClusterState, config: &AgentConfig) -> Option<Stri
 }
 
 /// That `interface` in agent.toml means nothing here, where it does not.
-pub fn unused_interface(state: &ClusterState, config: &AgentConfig) -> Option<String> {
+pub fn unused_interface(state: &ClusterState, config: &AgentConfig) -> Option<LocalProblem> {
     let interface = config.interface.as_ref()?;
     let named = state.rules.interfaces();
     let unmapped: Vec<&str> = named.iter().copied().filter(|named| !config.interfaces.contains_key(*named)).collect();
     let is_ambiguous = named.len() > 1 && unmapped.iter().any(|named| named != interface);
-    is_ambiguous.then(|| {
-        format!(
-            "`interface = \"{interface}\"` in agent.toml of {} is not used, because VIP groups are on several interfaces: say under [interfaces] what {} is called on this node",
-            config.node,
-            unmapped.join(" and what ")
-        )
+    is_ambiguous.then(|| LocalProblem::InterfaceUnused {
+        node: config.node.clone(),
+        interface: interface.clone(),
+        unmapped: unmapped.into_iter().map(str::to_owned).collect(),
     })
 }
 

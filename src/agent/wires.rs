@@ -55,7 +55,7 @@ pub struct Wires {
     pub conditions: ConditionBoard,
     pub handed_over: Wire<HandedOver>,
     /// Of which receivers of events a person should know.
-    pub untold: Wire<Vec<String>>,
+    pub untold: Wire<Troubles>,
     /// Who is not told of VIP groups that come and go.
     pub unmoved: Wire<Troubles>,
     /// Fires when the whole agent ends, or this node has left its cluster.
@@ -134,7 +134,7 @@ impl Wires {
             events: EventLog::open(&config.data_dir, raft.cluster_id()),
             conditions: ConditionBoard::new(config.node.clone()),
             handed_over: watch::channel(HandedOver::new()),
-            untold: watch::channel(Vec::new()),
+            untold: watch::channel(Troubles::new()),
             unmoved: watch::channel(Troubles::new()),
             ending: guard.ending.child_token(),
         }

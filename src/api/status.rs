@@ -3,7 +3,7 @@
 use super::error::AdminError;
 use crate::{
     base::build,
-    model::{Fingerprint, KeyId, Level, NodeName, Roles, VipName, ZoneName},
+    model::{Condition, Fingerprint, KeyId, Level, NodeName, Roles, VipName, ZoneName},
 };
 use serde::{Deserialize, Serialize};
 use std::{
@@ -33,7 +33,13 @@ pub struct Status {
     pub counts: PoolCounts,
     /// IPVS services in this node's kernel that are not the cluster's, one line each.
     pub foreign: Vec<String>,
-    /// The problems that a person should look at, one line each.
+    /// The severity of the worst condition.
+    #[serde(default)]
+    pub health: Health,
+    /// All problems and notes, the most severe first. Empty from older agents.
+    #[serde(default)]
+    pub conditions: Vec<Condition>,
+    /// The warnings and critical conditions, one line each, except those of single servers.
     pub problems: Vec<String>,
     /// What is good to know and wants nobody to act now, one line each. Empty from older agents.
     #[serde(default)]
@@ -67,6 +73,8 @@ impl Status {
             services: Vec::new(),
             counts: PoolCounts::default(),
             foreign: Vec::new(),
+            health: Health::Unknown,
+            conditions: Vec::new(),
             problems: vec![why.to_string()],
             notes: Vec::new(),
             not_started: match why {
@@ -76,6 +84,7 @@ impl Status {
             guard_version: None,
             no_fence: None,
         }
+        .with_no_member(why)
     }
 }
 
@@ -235,6 +244,8 @@ pub struct MissingVip {
     pub why: String,
 }
 
+mod health;
+pub use health::Health;
 mod services;
 pub use services::{LocalView, ObservationStatus, Pool, PoolCounts, ServerStatus, ServiceStatus, VerdictStatus, VoteStatus};
 

@@ -2,6 +2,7 @@
 
 mod configure;
 mod events;
+mod health;
 mod help;
 mod ipvs;
 mod lifecycle;
@@ -13,6 +14,7 @@ mod servers;
 
 pub use configure::ConfigureArgs;
 pub use events::{EventsArgs, Since};
+pub use health::HealthArgs;
 pub use ipvs::{IpvsCommand, IpvsListArgs, IpvsRestoreArgs, IpvsServiceArgs, IpvsZeroArgs};
 pub use lifecycle::{BackupArgs, RecoverArgs, UpgradeCommand};
 pub use membership::{InitArgs, JoinArgs, LeaveArgs, RestartArgs, TokenText};
@@ -130,6 +132,9 @@ pub enum CliCommand {
     /// Show the cluster: nodes, VIPs, services, servers, votes.
     #[command(after_help = STATUS_HELP)]
     Status(StatusArgs),
+    /// Say in one line whether all is well, with the exit code of a Nagios plugin.
+    #[command(after_help = health::HEALTH_HELP)]
+    Health(HealthArgs),
     /// Tell what has happened in the cluster: servers, VIPs, rules, nodes.
     #[command(after_help = EVENTS_HELP)]
     Events(EventsArgs),
@@ -242,6 +247,9 @@ pub struct StatusArgs {
     /// What each observer finds of each server, as a table.
     #[arg(long, conflicts_with = "json")]
     pub matrix: bool,
+    /// Also show standing advice on the design of the cluster.
+    #[arg(long)]
+    pub advice: bool,
     /// One JSON object on one line.
     #[arg(long)]
     pub json: bool,

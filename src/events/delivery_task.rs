@@ -33,7 +33,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(60);
 pub struct Delivery {
     /// The time of the latest event that was handed over or given up, in Unix milliseconds; 0 before the first.
     pub done_unix_ms: u64,
-    /// What a person should know of it.
+    /// The reason why the last attempt failed.
     pub problem: Option<String>,
 }
 
@@ -90,8 +90,7 @@ async fn hand_over(
         if let Some(times) = failing.due(&(), &why, BootClock.now()) {
             tracing::warn!(receiver = %target.receiver, kind = %event.kind, subject = event.subject, why, times, "cannot tell of an event");
         }
-        let problem = format!("{} is not told of events: {why}; see [[notify]] in agent.toml of this node", target.receiver);
-        out.send_modify(|delivery| delivery.problem = Some(problem));
+        out.send_modify(|delivery| delivery.problem = Some(why.clone()));
         if is_final {
             return;
         }
@@ -161,7 +160,7 @@ mod tests {
         assert_eq!(serve(&listener, "503 Busy").await, "1");
         let troubled = seen.wait_for(|delivery| delivery.problem.is_some()).await.unwrap().clone();
         assert_eq!(troubled.done_unix_ms, 0);
-        assert!(troubled.problem.unwrap().contains("is not told of events: status 503"));
+        assert!(troubled.problem.unwrap().contains("status 503"));
         assert_eq!(serve(&listener, "200 OK").await, "1");
         assert_eq!(serve(&listener, "400 Bad Request").await, "2", "it is not sent again");
         assert_eq!(serve(&listener, "200 OK").await, "3");

@@ -7,6 +7,7 @@
 //! which events this node hands to a receiver of `[[notify]]`, and `delivery_task` hands them over. `moves` and `moves_task` tell, as keepalived does, what
 //! this node is for each VIP group.
 
+mod alarms;
 mod delivery_task;
 mod io;
 mod merge;
@@ -18,6 +19,7 @@ mod observer;
 mod record;
 mod task;
 
+pub use alarms::Alarms;
 pub use delivery_task::{Delivery, QUEUE, run as hand_over};
 pub use io::record_file::{EventLog, forget};
 pub use merge::{EventHistory, Unheard};

@@ -1,6 +1,9 @@
 //! What is said of clocks, in the log and in `status`.
 
-use super::clock_rates::{ClockRates, OwnClock, Rate, percent};
+use super::{
+    clock_rates::{ClockRates, OwnClock, Rate, percent},
+    problem::GuardProblem,
+};
 use crate::model::NodeId;
 use std::collections::BTreeMap;
 
@@ -19,12 +22,13 @@ impl Clocks {
     }
 
     /// One line for each thing that a person should look at. Where this node's own clock is wrong, it says nothing of those that differ from it.
-    pub fn problems(&self) -> Vec<String> {
-        let own = |why| format!("{why}: this node leaves VIPs to other directors (compare its clock source with theirs)");
-        match self.said.trouble().map(|why| why.replacen("its clock", "clock of this node", 1)) {
-            Some(why) => vec![own(why)],
+    pub fn problems(&self) -> Vec<GuardProblem> {
+        match self.said.deviation() {
+            Some(deviation) => vec![GuardProblem::OwnClock { deviation }],
             None => {
-                self.said_of.iter().filter_map(|(node, rate)| Some(format!("clock of node {node} {}", runs(*rate)?))).collect()
+                let of_peer =
+                    |(node, rate): (&NodeId, &Rate)| Some(GuardProblem::PeerClock { node: *node, deviation: runs(*rate)? });
+                self.said_of.iter().filter_map(of_peer).collect()
             }
         }
     }

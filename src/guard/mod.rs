@@ -22,6 +22,7 @@ pub mod nd;
 mod options;
 mod other_routers;
 pub mod placement;
+mod problem;
 pub mod protocol;
 pub mod report;
 pub mod sightings;
@@ -51,6 +52,7 @@ use io::{
     vip_file::{self, VipFile},
 };
 pub use options::GuardOptions;
+pub use problem::GuardProblem;
 use std::sync::Arc;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 

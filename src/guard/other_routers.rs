@@ -1,6 +1,7 @@
 //! Which ids other VRRP routers have on this node's interfaces, besides those of its groups. Pure.
 
 use super::group_state::HeardAdvertisement;
+use super::problem::GuardProblem;
 use crate::{clock::BootInstant, vrrp::RESIGNS};
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
@@ -30,9 +31,13 @@ impl OtherRouters {
     }
 
     /// Those that are there still, one line each.
-    pub fn notes(&mut self, now: BootInstant) -> Vec<String> {
+    pub fn notes(&mut self, now: BootInstant) -> Vec<GuardProblem> {
         self.heard.retain(|_, heard| now < *heard + REMEMBERED);
-        let line = |(interface, vrid, source): &(String, u8, IpAddr)| format!("{interface} also has VRRP id {vrid}, of {source}");
+        let line = |(interface, vrid, source): &(String, u8, IpAddr)| GuardProblem::VrrpOtherId {
+            interface: interface.clone(),
+            vrid: *vrid,
+            router: *source,
+        };
         self.heard.keys().map(line).collect()
     }
 }
@@ -63,10 +68,10 @@ mod tests {
         let unread = HeardAdvertisement { said: Err(WireError::Checksum), ..from(9, 7, 50) };
         assert!(others.hear(unread, at(1)));
         let (seven, fifty_three) = ("eth0 also has VRRP id 7, of 10.0.0.9", "eth0 also has VRRP id 53, of 10.0.0.10");
-        assert_eq!(others.notes(at(60)), [seven, fifty_three]);
+        assert_eq!(others.notes(at(60)).iter().map(ToString::to_string).collect::<Vec<_>>(), [seven, fifty_three]);
         assert!(others.hear(from(9, 7, RESIGNS), at(60)));
-        assert_eq!(others.notes(at(60)), [fifty_three]);
-        assert_eq!(others.notes(at(61)), [""; 0]);
+        assert_eq!(others.notes(at(60)).iter().map(ToString::to_string).collect::<Vec<_>>(), [fifty_three]);
+        assert_eq!(others.notes(at(61)).iter().map(ToString::to_string).collect::<Vec<_>>(), [""; 0]);
     }
 
     #[test]
@@ -75,6 +80,6 @@ mod tests {
         let news = (0..=255).filter(|vrid| others.hear(HeardAdvertisement { vrid: *vrid, ..from(10, 53, 50) }, at(0)));
         assert_eq!(news.count(), MOST_ROUTERS);
         assert_eq!(others.notes(at(0)).len(), MOST_ROUTERS);
-        assert!(!others.notes(at(0))[0].contains("id 0,"), "0 is no id");
+        assert!(!others.notes(at(0))[0].to_string().contains("id 0,"), "0 is no id");
     }
 }

@@ -1,5 +1,6 @@
 //! What guard and worker say to each other over their socketpair: one length-prefixed bincode frame a message.
 
+use super::problem::GuardProblem;
 use crate::{
     kernel::fence::Packets,
     model::{Fitness, NodeId, Obstacles, Ownership, PublicKey, TimingProfile, VipGroup, VipName, VrrpPriority},
@@ -16,7 +17,7 @@ use zeroize::Zeroizing;
 
 /// The version of all that guard, worker and script runner of one node say to each other: raised with every change of it. After an upgrade of the
 /// package the guard that runs starts the program that is on disk by then.
-pub const GUARD_CHANNEL: u32 = 11;
+pub const GUARD_CHANNEL: u32 = 12;
 /// The exit status of a worker whose guard is of another build (`EX_PROTOCOL`, sysexits.h): all that such two can be sure to understand.
 pub const OTHER_BUILD: u8 = 76;
 
@@ -53,15 +54,6 @@ pub struct AddressDrift {
     pub step: String,
     /// What was there instead.
     pub found: String,
-}
-
-/// What the guard sees on this node's interfaces that is for people, one line each.
-#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
-pub struct Remarks {
-    /// A person should look at it.
-    pub problems: Vec<String>,
-    /// It is good to know, and wants nobody to act now.
-    pub notes: Vec<String>,
 }
 
 /// From worker to guard.
@@ -120,7 +112,7 @@ pub enum ToWorker {
     /// The voter side knows the membership with this log index.
     MembershipKnown(crate::vip::MembershipId),
     /// Sent at each change and after `Hello`.
-    Remarks(Remarks),
+    Remarks(Vec<GuardProblem>),
     /// What this node holds, what the kernel would not let it take, and why it has no fence, if it has none; sent at each change and after `Hello`.
     Ownership(Ownership, Obstacles, Option<String>),
     /// Somebody else had changed addresses that are the guard's. Said once, to a worker that has said hello.

@@ -4,6 +4,7 @@
 use super::{
     links::{Links, Unusable},
     placement::Placement,
+    problem::GuardProblem,
     protocol::GroupOrder,
     strays::{Stray, Strays},
 };
@@ -272,11 +273,11 @@ impl Sightings {
     }
 
     /// One line for each thing that a person should look at.
-    pub fn problems(&self) -> Vec<String> {
+    pub fn problems(&self) -> Vec<GuardProblem> {
         let barred = self.barred.iter().filter_map(|(group, (interface, why))| {
             // The worker tells of those that are not there.
-            let why = Some(said(*why)).filter(|_| *why != Unusable::Absent)?;
-            Some(format!("interface {interface} of this node {why}: VIP group {group} is left to other directors until it is up"))
+            let state = Some(said(*why)).filter(|_| *why != Unusable::Absent)?.to_owned();
+            Some(GuardProblem::InterfaceDown { group: group.clone(), interface: interface.clone(), state })
         });
         barred.chain(self.strays.problems()).take(MOST_PROBLEMS).collect()
     }

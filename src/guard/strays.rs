@@ -1,5 +1,6 @@
 //! VIPs that somebody else has put on an interface of this node: when each is taken off, and what is said of it. Pure.
 
+use super::problem::GuardProblem;
 use crate::{clock::BootInstant, model::VipName};
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
@@ -102,18 +103,15 @@ impl Strays {
     }
 
     /// One line each, for `status`.
-    pub fn problems(&self) -> impl Iterator<Item = String> + '_ {
+    pub fn problems(&self) -> impl Iterator<Item = GuardProblem> + '_ {
         self.0.iter().map(|(Stray { group, address, interface }, history)| {
-            let what = format!("{address} of VIP group {group}");
-            match &history.refused {
-                Some(why) => format!("somebody else has put {what} on {interface} of this node, which does not hold it, and it cannot be taken off: {why}"),
-                None if Self::is_contest(history.attempts) => format!(
-                    "something else on this machine puts {what} on {interface} again and again, though this node does not hold it (taken off {} times, from now on at times only): stop what does it, for example keepalived",
-                    history.attempts
-                ),
-                None => format!(
-                    "somebody else has put {what} on {interface} of this node, which does not hold it: taken off; look for keepalived, or for the address in the configuration of {interface}"
-                ),
+            let (group, address, interface) = (group.clone(), *address, interface.clone());
+            match history.refused.clone() {
+                Some(error) => GuardProblem::StrayStuck { group, address, interface, error },
+                None if Self::is_contest(history.attempts) => {
+                    GuardProblem::StrayReturns { group, address, interface, attempts: history.attempts }
+                }
+                None => GuardProblem::StrayRemoved { group, address, interface },
             }
         })
     }
@@ -153,7 +151,7 @@ mod tests {
         }
         let seconds: Vec<u64> = taken_off.iter().map(|millis| millis / 1000).collect();
         assert_eq!(seconds, [0, 0, 0, 0, 0, 0, 1, 3, 7, 15, 31, 63, 123, 183, 243, 303, 363]);
-        assert!(strays.problems().next().unwrap().contains("again and again"), "{:?}", strays.problems().next());
+        assert!(strays.problems().next().unwrap().to_string().contains("again and again"), "{:?}", strays.problems().next());
     }
 
     #[test]
@@ -180,7 +178,7 @@ mod tests {
         let mut strays = Strays::default();
         assert_eq!(strays.are(&[stray()], at(0)), [stray()]);
         strays.taken_off(&stray(), Err("not permitted".to_owned()), at(0));
-        assert!(strays.problems().next().unwrap().ends_with("cannot be taken off: not permitted"));
+        assert!(strays.problems().next().unwrap().to_string().ends_with("cannot be taken off: not permitted"));
         assert_eq!(strays.deadline(), Some(at(1000)));
         assert_eq!(strays.are(&[stray()], at(999)), []);
         assert_eq!(strays.are(&[stray()], at(1000)), [stray()]);

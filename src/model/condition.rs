@@ -2,7 +2,7 @@
 
 use super::name::{NodeName, ServerName, ServiceName, VipName};
 use serde::{Deserialize, Serialize};
-use std::fmt;
+use std::{fmt, time::Duration};
 
 /// A typed problem or note. Its `Display` is the message: one sentence that states the fault and
 /// names its subject, without the fix.
@@ -19,6 +19,11 @@ pub trait Problem: fmt::Display {
     /// The next step for an operator.
     fn fix(&self) -> String;
 
+    /// The message and the fix in one line.
+    fn line(&self) -> String {
+        format!("{self}: {}", self.fix())
+    }
+
     /// The node where the fault is. The default suits a problem that its own node reports.
     fn node(&self) -> Option<NodeName> {
         match self.subject() {
@@ -30,6 +35,17 @@ pub trait Problem: fmt::Display {
     /// The start time in Unix milliseconds, if known. Otherwise the time of first sight is used.
     fn since_unix_ms(&self) -> Option<u64> {
         None
+    }
+
+    /// A problem that is normal for a moment, as during a failover, has the severity `info` until
+    /// it has lasted this long. Only problems that `status` derives itself have a grace period.
+    fn grace(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    /// Whether it is standing advice on the cluster's design, which `status` shows on request.
+    fn is_advice(&self) -> bool {
+        false
     }
 }
 
@@ -108,6 +124,9 @@ pub struct Condition {
     pub message: String,
     /// The suggested next step.
     pub fix: String,
+    /// See [`Problem::is_advice`].
+    #[serde(default)]
+    pub advice: bool,
 }
 
 impl Condition {
@@ -130,6 +149,7 @@ impl Condition {
             since_unix_ms: problem.since_unix_ms().unwrap_or(now_unix_ms),
             message: problem.to_string(),
             fix: problem.fix(),
+            advice: problem.is_advice(),
         }
     }
 

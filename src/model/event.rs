@@ -71,12 +71,21 @@ kinds! {
     NodeHeard = "node-heard",
     /// Another node leads the cluster's log.
     LeaderElected = "leader-elected",
+    /// A critical condition has started.
+    ConditionRaised = "condition-raised",
+    /// A critical condition has ended.
+    ConditionCleared = "condition-cleared",
 }
 
 impl EventKind {
     /// Whether several nodes see the same, each by itself.
     pub const fn is_witnessed(self) -> bool {
-        matches!(self, Self::NodeSilent | Self::NodeHeard)
+        matches!(self, Self::NodeSilent | Self::NodeHeard | Self::ConditionRaised | Self::ConditionCleared)
+    }
+
+    /// Whether every release knows it. Later kinds go to other nodes only by name, in JSON.
+    pub fn is_of_first_level(self) -> bool {
+        self <= Self::LeaderElected
     }
 
     /// Whether it tells of single servers.

@@ -3,7 +3,7 @@
 use super::seen::{holders, owner};
 use crate::{
     gossip::{ClusterView, NodeView},
-    model::{Mac, NodeName, VipGroup, VipName},
+    model::{Mac, NodeName, Problem, Severity, Subject, VipGroup, VipName},
     rules::ClusterState,
 };
 use std::{
@@ -108,39 +108,81 @@ fn mistaken(view: &ClusterView, (holder, virtual_mac): (&NodeName, Option<Mac>),
 }
 
 /// One line for `status`, with the next step.
-impl Display for Disagreement {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { group, holder, mistaken, addresses, seen_by } = self;
-        let (vips, seen_by) = (listed(addresses), listed(seen_by));
-        let (by, silence) = match (addresses.iter().any(IpAddr::is_ipv4), addresses.iter().any(IpAddr::is_ipv6)) {
+impl Problem for Disagreement {
+    fn code(&self) -> &'static str {
+        match self.mistaken {
+            Mistaken::Answers { .. } => "vip_address_conflict",
+            Mistaken::Nobody => "vip_unanswered",
+            Mistaken::Gateway(_) => "gateway_entry_stale",
+        }
+    }
+
+    fn severity(&self) -> Severity {
+        match self.mistaken {
+            Mistaken::Answers { .. } | Mistaken::Gateway(_) => Severity::Critical,
+            // The fault may be on the side of the node that has looked.
+            Mistaken::Nobody => Severity::Warning,
+        }
+    }
+
+    fn subject(&self) -> Subject {
+        Subject::Vip(self.group.clone())
+    }
+
+    fn fix(&self) -> String {
+        let (by, silence) = match (self.addresses.iter().any(IpAddr::is_ipv4), self.addresses.iter().any(IpAddr::is_ipv6)) {
             (true, true) => ("ARP or neighbour discovery", ARP_SILENCE),
             (_, false) => ("ARP", ARP_SILENCE),
             (false, true) => ("neighbour discovery", "`ip -6 neighbour show proxy`"),
         };
+        match self.mistaken {
+            Mistaken::Answers { owner: Some(_), .. } => format!("see there whether the agent runs, `ip address`, and {silence}"),
+            Mistaken::Answers { owner: None, .. } => {
+                "find that machine by the switch's table of Ethernet addresses, and take the address off it".to_owned()
+            }
+            Mistaken::Nobody => {
+                format!("see whether frames pass between them, and whether something on {} filters {by}", self.holder)
+            }
+            Mistaken::Gateway(_) => {
+                "clear the gateway's entry of the VIP (`ip neighbour`), and see whether it filters what comes from there"
+                    .to_owned()
+            }
+        }
+    }
+
+    fn node(&self) -> Option<NodeName> {
+        match &self.mistaken {
+            Mistaken::Answers { owner, .. } => owner.as_ref().map(|(node, _)| node.clone()),
+            Mistaken::Nobody | Mistaken::Gateway(_) => Some(self.holder.clone()),
+        }
+    }
+
+    /// Covers a failover, when neighbours report the new holder before gossip does.
+    fn grace(&self) -> std::time::Duration {
+        std::time::Duration::from_secs(2)
+    }
+}
+
+impl Display for Disagreement {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { group, holder, mistaken, addresses, seen_by } = self;
+        let (vips, seen_by) = (listed(addresses), listed(seen_by));
         match mistaken {
             Mistaken::Answers { mac, owner, besides } => {
                 let answered = if *besides { "also answered" } else { "answered" };
                 let instead = if *besides { "" } else { " instead" };
                 write!(f, "{vips} of VIP group {group}, which {holder} holds, is {answered} by ")?;
                 match owner {
-                    Some((node, interface)) => write!(
-                        f,
-                        "{node}{instead} ({mac}, its {interface}; seen by {seen_by}): see there whether the agent runs, `ip address`, and {silence}"
-                    ),
-                    None => write!(
-                        f,
-                        "{mac}{instead}, which is no member's (seen by {seen_by}): find that machine by the switch's table of Ethernet addresses, and take the address off it"
-                    ),
+                    Some((node, interface)) => write!(f, "{node}{instead} ({mac}, its {interface}; seen by {seen_by})"),
+                    None => write!(f, "{mac}{instead}, which is no member's (seen by {seen_by})"),
                 }
             }
-            Mistaken::Nobody => write!(
-                f,
-                "nobody answers for {vips} of VIP group {group}, which {holder} holds (seen by {seen_by}): see whether frames pass between them, and whether something on {holder} filters {by}"
-            ),
-            Mistaken::Gateway(gateway) => write!(
-                f,
-                "gateway {gateway} answers {holder}, but not {vips} of VIP group {group}, which it holds: clear the gateway's entry of the VIP (`ip neighbour`), and see whether it filters what comes from there"
-            ),
+            Mistaken::Nobody => {
+                write!(f, "nobody answers for {vips} of VIP group {group}, which {holder} holds (seen by {seen_by})")
+            }
+            Mistaken::Gateway(gateway) => {
+                write!(f, "gateway {gateway} answers {holder}, but not {vips} of VIP group {group}, which it holds")
+            }
         }
     }
 }

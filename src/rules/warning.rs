@@ -196,6 +196,35 @@ impl fmt::Display for MissingInterface {
 
 impl fmt::Display for Warning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.write_fault(f)?;
+        self.fix().map_or(Ok(()), |fix| write!(f, "; {fix}"))
+    }
+}
+
+impl Warning {
+    /// The next step, for the warnings that `status` reports too. The others have it in their text.
+    pub fn fix(&self) -> Option<String> {
+        Some(match self {
+            Warning::NoDirectorHasInterface { .. } => "correct `interface`, or make that interface".to_owned(),
+            Warning::SomeDirectorsLackInterface { .. } => {
+                "correct `interface`, make that interface, or say in that node's agent.toml what it is called there".to_owned()
+            }
+            Warning::DirectorsLackSyncInterface { .. } => "say `interface` in [ipvs.sync]".to_owned(),
+            Warning::NodesLackModule { .. } => format!("install the package with the kernel's modules there ({MODULE_PACKAGES})"),
+            Warning::DirectorsLackSysctl { near, .. } => {
+                format!("correct the name{}, or use a newer kernel there", meant(near.as_deref()))
+            }
+            Warning::VipIsAHostsAddress { .. } => "use an address that no machine has".to_owned(),
+            _ => return None,
+        })
+    }
+
+    /// The text without [`Warning::fix`].
+    pub fn fault(&self) -> impl fmt::Display {
+        fmt::from_fn(|f| self.write_fault(f))
+    }
+
+    fn write_fault(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Warning::ServerIsNoMember { service, server, address } => write!(
                 f,
@@ -217,7 +246,7 @@ impl fmt::Display for Warning {
                     Some(holder) => write!(f, "; {holder} holds it now and gives it up, then nobody holds it")?,
                     None => write!(f, "; nobody can hold it")?,
                 }
-                write!(f, "; correct `interface`, or make that interface")
+                Ok(())
             }
             Warning::SomeDirectorsLackInterface { vip, holder, directors } => {
                 write!(f, "vip {vip}: {}", joined(directors))?;
@@ -225,7 +254,7 @@ impl fmt::Display for Warning {
                     Some(holder) => write!(f, "; {holder} holds it now and gives it up")?,
                     None => write!(f, "; it cannot be taken over there")?,
                 }
-                write!(f, "; correct `interface`, make that interface, or say in that node's agent.toml what it is called there")
+                Ok(())
             }
             Warning::VipNamesNoDirectors { vip, nodes, nobody } => {
                 let then = if *nobody { ", and as it is for nobody else, nobody can hold it" } else { "" };
@@ -238,21 +267,15 @@ impl fmt::Display for Warning {
             Warning::DirectorsLackSyncInterface { nodes } => write!(
                 f,
                 "[ipvs.sync] does nothing on {}: the agent's address there is a /32 or /128, or on lo, so that it names no interface to tell other \
-                 directors of connections by; say `interface` in [ipvs.sync]",
+                 directors of connections by",
                 listed(nodes)
             ),
-            Warning::NodesLackModule { module, service, nodes } => write!(
-                f,
-                "service {service}: it needs the kernel module {module}, which {} cannot load; install the package with the kernel's modules there \
-                 ({MODULE_PACKAGES})",
-                listed(nodes)
-            ),
-            Warning::DirectorsLackSysctl { sysctl, near, nodes } => write!(
-                f,
-                "ipvs: the kernel of {} has no sysctl net.ipv4.vs.{sysctl} and does without it; correct the name{}, or use a newer kernel there",
-                listed(nodes),
-                meant(near.as_deref())
-            ),
+            Warning::NodesLackModule { module, service, nodes } => {
+                write!(f, "service {service}: it needs the kernel module {module}, which {} cannot load", listed(nodes))
+            }
+            Warning::DirectorsLackSysctl { sysctl, nodes, .. } => {
+                write!(f, "ipvs: the kernel of {} has no sysctl net.ipv4.vs.{sysctl} and does without it", listed(nodes))
+            }
             Warning::IpvsNamesNoDirector { node, near } => write!(
                 f,
                 "ipvs: the cluster has no director {node}, so that [ipvs.node.{node}] does nothing; correct the name{}, or let it join as one",
@@ -294,10 +317,9 @@ impl fmt::Display for Warning {
                      correct the address or the interface, or have your routers look for it on that network"
                 )
             }
-            Warning::VipIsAHostsAddress { vip, address, node } => write!(
-                f,
-                "vip {vip}: {address} is the address of {node}, which would lose its traffic to whoever holds the VIP; use an address that no machine has"
-            ),
+            Warning::VipIsAHostsAddress { vip, address, node } => {
+                write!(f, "vip {vip}: {address} is the address of {node}, which would lose its traffic to whoever holds the VIP")
+            }
             Warning::VipAnswers { vip, address, hardware_address, interface, seen_by } => {
                 let by = if address.is_ipv4() { "ARP" } else { "neighbour discovery" };
                 write!(

@@ -2,7 +2,7 @@
 
 use super::StatusInput;
 use crate::{
-    api::status::{LessFitDirector, VipStatus},
+    api::status::LessFitDirector,
     model::{LessFit, VipGroup},
 };
 
@@ -14,11 +14,4 @@ pub(super) fn directors(sources: &StatusInput<'_>, group: &VipGroup) -> Vec<Less
         Some(LessFitDirector { node: node.name.clone(), fitness: fitness.0, why: why.clone() })
     });
     less_fit.collect()
-}
-
-/// One line for each.
-pub(super) fn problems(vip: &VipStatus) -> impl Iterator<Item = String> {
-    vip.less_fit
-        .iter()
-        .map(|less| format!("{} is less fit to hold VIP group {} ({} of 1000): {}", less.node, vip.name, less.fitness, less.why))
 }

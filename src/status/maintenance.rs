@@ -1,5 +1,6 @@
 //! What is said of servers that administrators have taken out of service. Pure.
 
+use super::conditions::note::Note;
 use crate::{
     model::{Halt, Scheduler, ServerName, Service, ServiceName},
     reconcile::{Decisions, OutReason, Presence, takes_new},
@@ -70,24 +71,20 @@ fn refuses_some(service: &Service) -> Option<String> {
 }
 
 /// The nodes that administrators keep empty, and how that ends.
-pub(super) fn note_of_nodes(state: &ClusterState) -> Option<String> {
-    let names: Vec<&str> = state.nodes_in_maintenance.keys().map(|node| node.as_str()).collect();
-    let (is, it) = if names.len() == 1 { ("is", "it holds") } else { ("are", "they hold") };
-    (!names.is_empty())
-        .then(|| format!("{} {is} in maintenance: {it} no VIPs until `lvs-agent maintenance off NODE`", names.join(", ")))
+pub(super) fn note_of_nodes(state: &ClusterState) -> Option<Note> {
+    let names: Vec<String> = state.nodes_in_maintenance.keys().map(ToString::to_string).collect();
+    (!names.is_empty()).then_some(Note::NodesInMaintenance(names))
 }
 
 /// The servers that are drained or disabled, and how that ends.
-pub(super) fn note(state: &ClusterState) -> Option<String> {
+pub(super) fn note(state: &ClusterState) -> Option<Note> {
     let halted: Vec<String> = state
         .maintenance
         .iter()
         .filter_map(|(target, said)| said.halt.map(|halt| format!("{target} is {}", halt.value)))
         .collect();
     let more = halted.len().saturating_sub(NAMED);
-    let named = halted[..halted.len() - more].join(", ");
-    let more = if more > 0 { format!(" and {more} more servers are out of service") } else { String::new() };
-    (!halted.is_empty()).then(|| format!("{named}{more}, until `lvs-agent enable SERVER`"))
+    (!halted.is_empty()).then(|| Note::ServersOutOfService { named: halted[..halted.len() - more].to_vec(), more })
 }
 
 /// Everything that administrators have set beside the rules, one line each.

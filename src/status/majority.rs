@@ -1,5 +1,6 @@
 //! The note that real servers have the majority of the votes: what follows, and what changes it. Pure.
 
+use super::conditions::note::Note;
 use crate::{
     model::{NodeId, NodeRecord},
     raft::{MAX_VOTERS, Precedence, precedence, voter_limit},
@@ -12,7 +13,7 @@ use std::collections::BTreeSet;
 /// It is a note and no problem. With one director and some real servers all works, the majority goes only with the last
 /// server, and by default a director then holds the VIP by fallback. A problem that is always there would hide the others, and wake whoever
 /// watches `problems`. What such a cluster cannot do in that hour is to take in a new server, which its operator should know before.
-pub(super) fn note(state: &ClusterState, voters: &BTreeSet<NodeId>) -> Option<String> {
+pub(super) fn note(state: &ClusterState, voters: &BTreeSet<NodeId>) -> Option<Note> {
     let is_server = |node: &&NodeRecord| precedence(node) == Precedence::RealServer;
     let voting: Vec<&NodeRecord> = voters.iter().filter_map(|id| state.node_by_id(*id)).collect();
     let servers = names(voting.iter().copied().filter(is_server));
@@ -21,18 +22,8 @@ pub(super) fn note(state: &ClusterState, voters: &BTreeSet<NodeId>) -> Option<St
     }
     let (others, idle): (Vec<&NodeRecord>, _) =
         state.nodes.values().filter(|node| !is_server(node)).partition(|node| voters.contains(&node.id));
-    let todo = match lacking(others.len() + idle.len(), state.nodes.len()) {
-        0 => format!("{} could vote instead: `lvs-agent node list` says why not", names(idle.into_iter()).join(", ")),
-        1 => "one more director or witness would vote instead of a real server".to_owned(),
-        more => format!("{more} more directors or witnesses would vote instead of real servers"),
-    };
-    Some(format!(
-        "{} of {} voters are real servers only ({}). Without them there is no majority: rules cannot be changed, no node can join, and VIPs are held by \
-         fallback, or by nobody where `on_quorum_loss` is \"release\"; {todo}",
-        servers.len(),
-        voting.len(),
-        servers.join(", ")
-    ))
+    let lacking = lacking(others.len() + idle.len(), state.nodes.len());
+    Some(Note::RealServersDecide { servers, voters: voting.len(), lacking, idle: names(idle.into_iter()) })
 }
 
 /// How many more directors and witnesses give them the majority, in a cluster of so many members that has `others` of them.
@@ -49,7 +40,10 @@ fn names<'a>(nodes: impl Iterator<Item = &'a NodeRecord>) -> Vec<String> {
 mod tests {
     use super::*;
     use crate::{
-        model::Role::{self, Director, RealServer, Witness},
+        model::{
+            Problem,
+            Role::{self, Director, RealServer, Witness},
+        },
         rules::fixture::joined,
     };
 
@@ -60,6 +54,7 @@ mod tests {
             state.apply(&joined(&format!("{}{number}", &role.to_string()[..1]), number, *role)).unwrap();
         }
         note(&state, &state.nodes.values().map(|node| node.id).filter(|id| id.0 <= voters as u64).collect())
+            .map(|note| note.line())
     }
 
     #[test]
@@ -69,7 +64,7 @@ mod tests {
             found.starts_with("4 of 5 voters are real servers only (r2, r3, r4, r5). Without them there is no majority:"),
             "{found}"
         );
-        assert!(found.ends_with("; one more director or witness would vote instead of a real server"), "{found}");
+        assert!(found.ends_with(": one more director or witness would vote instead of a real server"), "{found}");
     }
 
     #[test]
@@ -84,12 +79,12 @@ mod tests {
     fn a_second_director_is_enough_where_a_fifth_member_would_add_voters() {
         let found = said(3, &[Director, RealServer, RealServer, RealServer]).unwrap();
         assert!(found.starts_with("2 of 3 voters are real servers only (r2, r3)."), "{found}");
-        assert!(found.ends_with("; one more director or witness would vote instead of a real server"), "{found}");
+        assert!(found.ends_with(": one more director or witness would vote instead of a real server"), "{found}");
     }
 
     #[test]
     fn directors_that_do_not_vote_are_named() {
         let found = said(5, &[Director, Director, RealServer, RealServer, RealServer, Director, Witness]).unwrap();
-        assert!(found.ends_with("; d6, w7 could vote instead: `lvs-agent node list` says why not"), "{found}");
+        assert!(found.ends_with(": d6, w7 could vote instead: `lvs-agent node list` says why not"), "{found}");
     }
 }

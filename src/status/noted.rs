@@ -2,11 +2,11 @@
 
 use super::StatusInput;
 use crate::{
-    model::{ForwardMethod, NodeName, ServiceName},
+    model::{ForwardMethod, NodeName, Problem, ServiceName, Severity, Subject},
     rules::{Target, listed},
     verdict::{CertificateEnd, Notes, Observation, ObserverReport, asked_if_checked},
 };
-use std::{cell::LazyCell, collections::BTreeMap};
+use std::{cell::LazyCell, collections::BTreeMap, time::Duration};
 
 /// Most lines.
 const LINES: usize = 8;
@@ -19,7 +19,7 @@ enum Note {
 }
 
 /// One line for each service and note, by what its observers say.
-pub(super) fn problems(sources: &StatusInput<'_>) -> Vec<String> {
+pub(super) fn problems(sources: &StatusInput<'_>) -> Vec<NotedProblem> {
     let heard = sources.view.observer_reports();
     let mut found = BTreeMap::<(&ServiceName, Note), Vec<&str>>::new();
     for service in sources.state.rules.services.values().map(|service| &**service) {
@@ -46,16 +46,62 @@ pub(super) fn problems(sources: &StatusInput<'_>) -> Vec<String> {
         }
     }
     let more = found.len().saturating_sub(LINES);
-    let lines = found.iter().take(LINES).map(|((service, note), servers)| format!("service {service}: {}", line(*note, servers)));
-    lines.chain((more > 0).then(|| format!("{more} more groups of servers have such problems"))).collect()
+    let named = found.into_iter().take(LINES).map(|((service, note), servers)| {
+        let (service, servers) = (service.clone(), listed(&servers));
+        match note {
+            Note::Certificate(end) => NotedProblem::Certificate { service, servers, end },
+            Note::NoWayBack => NotedProblem::NoReturnPath { service, servers },
+        }
+    });
+    named.chain((more > 0).then_some(NotedProblem::More(more))).collect()
 }
 
-fn line(note: Note, servers: &[&str]) -> String {
-    let servers = listed(servers);
-    match note {
-        Note::Certificate(ends) => format!("the certificate of {servers} {ends}"),
-        Note::NoWayBack => format!(
-            "answers of {servers} to other networks do not come back through the director: have them routed to the VIP group's address, or say `in_path = false` in the check if clients are answered all the same"
-        ),
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub(super) enum NotedProblem {
+    #[error("service {service}: the certificate of {servers} {end}")]
+    Certificate { service: ServiceName, servers: String, end: CertificateEnd },
+    #[error("service {service}: answers of {servers} to other networks do not come back through the director")]
+    NoReturnPath { service: ServiceName, servers: String },
+    #[error("{0} more groups of servers have such problems")]
+    More(usize),
+}
+
+impl Problem for NotedProblem {
+    fn code(&self) -> &'static str {
+        match self {
+            Self::Certificate { .. } => "server_certificate_expiring",
+            Self::NoReturnPath { .. } => "nat_no_return_path",
+            Self::More(_) => "more_server_warnings",
+        }
+    }
+
+    fn severity(&self) -> Severity {
+        match self {
+            Self::Certificate { end: CertificateEnd::Invalid, .. } | Self::NoReturnPath { .. } => Severity::Critical,
+            Self::Certificate { .. } | Self::More(_) => Severity::Warning,
+        }
+    }
+
+    fn subject(&self) -> Subject {
+        match self {
+            Self::Certificate { service, .. } | Self::NoReturnPath { service, .. } => Subject::Service(service.clone()),
+            Self::More(_) => Subject::Cluster,
+        }
+    }
+
+    fn fix(&self) -> String {
+        match self {
+            Self::Certificate { .. } => "renew it",
+            Self::NoReturnPath { .. } => {
+                "have them routed to the VIP group's address, or say `in_path = false` in the check if clients are answered all the same"
+            }
+            Self::More(_) => "see the votes in `lvs-agent status --json`",
+        }
+        .to_owned()
+    }
+
+    fn grace(&self) -> Duration {
+        // Servers need a moment to follow a failover or an `apply`.
+        if matches!(self, Self::NoReturnPath { .. }) { Duration::from_secs(3) } else { Duration::ZERO }
     }
 }

@@ -1,5 +1,6 @@
 //! Decides which VIP groups go to another director by themselves, and says why one is not where it prefers to be. Pure.
 
+use super::conditions::note::Note;
 use super::{StatusInput, switchover::hindrance, unheld::could_hold, warnings::holder};
 use crate::{
     api::status::{VipMode, VipStatus},
@@ -202,7 +203,7 @@ impl AwaitedMoves {
 }
 
 /// Why a group is not on a director that it prefers to its holder, in one line; `None` where it is.
-pub(super) fn note(sources: &StatusInput<'_>, vip: &VipStatus) -> Option<String> {
+pub(super) fn note(sources: &StatusInput<'_>, vip: &VipStatus) -> Option<Note> {
     let preference = &sources.state.rules.vips.get(&vip.name)?.preference;
     let holder = vip.holder.as_ref().filter(|_| vip.mode == VipMode::Lease)?;
     let mut better = Vec::new();
@@ -215,8 +216,7 @@ pub(super) fn note(sources: &StatusInput<'_>, vip: &VipStatus) -> Option<String>
             break;
         }
     }
-    let names = better.join(", ");
-    (!better.is_empty()).then(|| format!("VIP group {} is on {holder}, which it prefers less than {names}", vip.name))
+    (!better.is_empty()).then(|| Note::VipNotOnPreferred { group: vip.name.clone(), holder: holder.clone(), preferred: better })
 }
 
 /// Why a preferred director could not take the group now; `None`: it could.

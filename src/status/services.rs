@@ -1,6 +1,6 @@
 //! Services and their servers: all of them, or those of a large cluster that a person should see.
 
-use super::StatusInput;
+use super::{StatusInput, conditions::PoolProblems};
 use crate::{
     api::{
         MaintenanceStatus,
@@ -8,7 +8,7 @@ use crate::{
     },
     base::shared::Shared,
     clock::unix_ms,
-    model::{ForwardMethod, Listener, NodeName, RealServer, Service, ServiceName, Weight, check::in_one_line},
+    model::{ForwardMethod, Listener, NodeName, RealServer, Service, Weight, check::in_one_line},
     reconcile::{Decision, DirectorsDecisions},
     rules::{Verdict, VerdictReason},
     verdict::{self, Ballot, Observation, ObserverReports, TargetObservers, ToldWeights, Witnesses},
@@ -16,14 +16,14 @@ use crate::{
 use std::{borrow::Cow, cell::LazyCell, collections::BTreeSet, time::Duration};
 
 /// Most servers that one answer lists, unless a single service has more: some ten MB of JSON.
-const LISTED_SERVERS: usize = 10_000;
+pub(super) const LISTED_SERVERS: usize = 10_000;
 
 /// The services of one answer.
-pub(super) struct Listed<'a> {
+pub(super) struct Listed {
     pub(super) services: Vec<ServiceStatus>,
     pub(super) counts: PoolCounts,
-    /// Services without any server in their pool, listed or not.
-    pub(super) empty: Vec<&'a ServiceName>,
+    /// The problems of all services, listed or not.
+    pub(super) pools: PoolProblems,
 }
 
 /// What the servers' status is made from, worked out once for all of them.
@@ -35,7 +35,7 @@ struct Votes<'a> {
 }
 
 /// The service that is asked for; else all where they are few enough, and otherwise those of which a server is out, as far as there is room.
-pub(super) fn list<'a>(sources: &StatusInput<'a>) -> Listed<'a> {
+pub(super) fn list(sources: &StatusInput<'_>, most_servers: usize) -> Listed {
     let state = sources.state;
     let heard = sources.view.observer_reports();
     let witnesses = Witnesses::heard(state, &heard);
@@ -48,7 +48,7 @@ pub(super) fn list<'a>(sources: &StatusInput<'a>) -> Listed<'a> {
     });
     let servers = state.rules.services.values().map(|service| service.servers.len()).sum();
     let mut counts = PoolCounts { services: state.rules.services.len(), servers, servers_in: 0 };
-    let (mut services, mut empty, mut room) = (Vec::new(), Vec::new(), LISTED_SERVERS);
+    let (mut services, mut pools, mut room) = (Vec::new(), PoolProblems::default(), most_servers);
     for (name, service) in &state.rules.services {
         // A node that does not forward, or has not got to it yet, has decided nothing itself.
         let own = sources.report.decisions.of(name);
@@ -59,19 +59,22 @@ pub(super) fn list<'a>(sources: &StatusInput<'a>) -> Listed<'a> {
             each.map(|(server, decision)| Standing::of(sources, service, server, decision)).collect();
         let count_in = standing.iter().filter(|server| server.is_in).count();
         counts.servers_in += count_in;
-        if count_in == 0 {
-            empty.push(name);
+        // A standby's own path to the servers does not affect clients.
+        if has_decided && !sources.view.holds(sources.me, &service.vip) {
+            pools.add(sources, service, &directors.of(service));
+        } else {
+            pools.add(sources, service, &decisions);
         }
         let is_listed = match sources.service {
             Some(asked) => asked == name,
-            None => servers <= LISTED_SERVERS || (count_in < standing.len() && standing.len() <= room),
+            None => servers <= most_servers || (count_in < standing.len() && standing.len() <= room),
         };
         if is_listed {
             room = room.saturating_sub(standing.len());
             services.push(service_status(sources, &votes, service, standing));
         }
     }
-    Listed { services, counts, empty }
+    Listed { services, counts, pools }
 }
 
 /// What is known of one server without a look at votes.

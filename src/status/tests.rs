@@ -4,7 +4,7 @@ use super::*;
 use crate::{
     api::status::ServerStatus,
     gossip::{Facts, NodeView},
-    model::{KeyId, Role, Secret},
+    model::{Fingerprint, KeyId, Role, Secret},
     reconcile::{Decision, Presence},
     rules::{
         Command, SecurityChange, Verdict,
@@ -13,6 +13,7 @@ use crate::{
     verdict::{self, Finding as Sight},
 };
 
+mod conditions;
 mod less_fit;
 mod maintenance;
 mod noted;
@@ -31,8 +32,8 @@ struct World {
     raft: RaftView,
     report: ReconcileReport,
     own: BTreeMap<Target, Observation>,
-    troubles: Vec<String>,
-    notes: Vec<String>,
+    posted: Vec<Condition>,
+    start_times: StartTimes,
 }
 
 impl World {
@@ -58,7 +59,7 @@ impl World {
         let voters = [NodeId(1), NodeId(2), NodeId(3)].into();
         let raft = RaftView { leader: Some(NodeId(2)), term: 7, voters, quorum: true, ..RaftView::default() };
         let (report, own) = (ReconcileReport::default(), BTreeMap::new());
-        let mut world = Self { state, view, raft, report, own, troubles: Vec::new(), notes: Vec::new() };
+        let mut world = Self { state, view, raft, report, own, posted: Vec::new(), start_times: StartTimes::new() };
         world.holds("d1", 1, 4_000);
         world.places("r1", Ok(()));
         world.places("r2", Ok(()));
@@ -109,7 +110,7 @@ impl World {
     }
 
     fn look_at<T>(&self, service: Option<&ServiceName>, look: impl FnOnce(&StatusInput<'_>) -> T) -> T {
-        let Self { state, view, raft, report, own, troubles, notes } = self;
+        let Self { state, view, raft, report, own, posted, start_times } = self;
         let me = &name("d1");
         let director = Roles::new([Role::Director]).expect("one role");
         let configured = state.nodes.get(me).map_or(&director, |node| &node.roles);
@@ -124,8 +125,8 @@ impl World {
             voters_why: &BTreeMap::new(),
             configured,
             interfaces: &[],
-            notes,
-            troubles,
+            posted,
+            start_times,
             unix_now,
             service,
         })
@@ -291,9 +292,10 @@ fn what_reconciling_stumbles_over_is_a_problem() {
 fn what_the_guard_sees_besides_is_a_note_and_no_problem() {
     let mut world = World::well();
     let before = world.status().notes;
-    world.notes = vec!["eth0 also has VRRP id 53, of 10.0.0.10".to_owned()];
+    let note = crate::guard::GuardProblem::VrrpOtherId { interface: "eth0".to_owned(), vrid: 53, router: [10, 0, 0, 10].into() };
+    world.posted = vec![Condition::local(&note, &name("d1"), 0)];
     let status = world.status();
-    assert_eq!((status.notes, status.problems), ([before, world.notes].concat(), Vec::new()));
+    assert_eq!((status.notes, status.problems), ([before, vec![world.posted[0].to_string()]].concat(), Vec::new()));
 }
 
 #[test]
@@ -338,7 +340,7 @@ fn a_rotation_says_whom_it_waits_for() {
 #[test]
 fn what_the_keeper_could_not_do_and_keys_that_nobody_has_are_problems() {
     let mut world = World::well();
-    world.troubles = vec!["no new certificate".to_owned()];
+    world.posted = vec![Condition::local(&LocalProblem::RenewalFailed("no new certificate".to_owned()), &name("d1"), 0)];
     let (issuing, next) = (Fingerprint([1; 32]), Fingerprint([2; 32]));
     world.state.security.authorities.issuing = Some(issuing);
     assert_eq!(world.problems(), ["no new certificate"], "nobody has said yet what it has");

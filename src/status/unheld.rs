@@ -1,12 +1,10 @@
 //! Explains why no node holds a VIP group, and which directors could take one over and which could not, from what directors gossip. Pure.
 
-use super::{StatusInput, warnings::warnings};
+use super::StatusInput;
 use crate::{
-    api::status::VipStatus,
     gossip::ClusterView,
-    model::{Holding, NodeName, VipGroup, VipName},
-    neighbours::disagreement::disagreements,
-    rules::{ClusterState, Warning},
+    model::{Holding, NodeName, VipGroup},
+    rules::ClusterState,
 };
 use std::collections::BTreeMap;
 
@@ -71,38 +69,4 @@ fn cut(words: &[String], between: &str) -> String {
     let more = words.len().saturating_sub(NAMED);
     let shown = words[..words.len() - more].join(between);
     if more == 0 { shown } else { format!("{shown}{between}and {more} more") }
-}
-
-/// The faults of groups that are held, one line each.
-pub(super) fn risks(sources: &StatusInput<'_>, vips: &[VipStatus]) -> Vec<String> {
-    let state: &ClusterState = sources.state;
-    let held = |name: &VipName| vips.iter().any(|vip| vip.name == *name && vip.holder.is_some());
-    let found = warnings(&state.rules, state, sources.view).into_iter();
-    let of_groups = found.filter(|warning| match warning {
-        // The faults of this node itself are reported with a text of their own.
-        Warning::NoDirectorHasInterface { vip, directors, .. } | Warning::SomeDirectorsLackInterface { vip, directors, .. } => {
-            held(vip) && directors.iter().any(|lacks| lacks.node != *sources.me)
-        }
-        Warning::VipIsAHostsAddress { .. }
-        | Warning::NodesLackModule { .. }
-        | Warning::DirectorsLackSysctl { .. }
-        | Warning::DirectorsLackSyncInterface { .. } => true,
-        // Routers may be told to look for it there.
-        Warning::VipIsOutside { .. } => false,
-        // A new VIP group's fault is found only when a director asks for the lease.
-        Warning::VipAnswers { .. } => false,
-        // Why nobody holds a group is said with each director.
-        Warning::VipNamesNoDirectors { .. } => false,
-        // They wait for a director that has left, or is still to join.
-        Warning::IpvsNamesNoDirector { .. } => false,
-        // Votes say who cannot ask.
-        Warning::ObserversLackScripts { .. } | Warning::ObserversLackInterface { .. } | Warning::ObserversLackAddress { .. } => {
-            false
-        }
-        // TCP keeps to what a tunnel takes, and `verify` asks whether the rest arrives.
-        Warning::TunnelIsNarrow { .. } => false,
-        Warning::ServerIsNoMember { .. } | Warning::ServerHasOtherRoles { .. } => false,
-    });
-    let neighbours = disagreements(state, sources.view).into_iter().map(|found| found.to_string());
-    of_groups.map(|warning| warning.to_string()).chain(neighbours).collect()
 }

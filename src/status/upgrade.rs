@@ -1,5 +1,6 @@
 //! How far an upgrade has come, and which nodes block its finish. Pure.
 
+use super::conditions::note::Note;
 use crate::{
     api::{NodeVersion, UpgradeStatus},
     gossip::{ClusterView, NodeView},
@@ -37,12 +38,7 @@ fn obstacle(name: &NodeName, heard: Option<&NodeView>, target: Level) -> Option<
 }
 
 /// A reminder once nothing blocks the finish.
-pub(super) fn note(state: &ClusterState, view: &ClusterView) -> Option<String> {
+pub(super) fn note(state: &ClusterState, view: &ClusterView) -> Option<Note> {
     let is_ready = || status(state, view).nodes.iter().all(|node| node.blocks.is_none());
-    (state.level < Level::MAX && !state.nodes.is_empty() && is_ready()).then(|| {
-        format!(
-            "every node supports level {}: `lvs-agent upgrade finish` enables its features, and rules out a downgrade",
-            Level::MAX
-        )
-    })
+    (state.level < Level::MAX && !state.nodes.is_empty() && is_ready()).then_some(Note::UpgradeUnfinished(Level::MAX))
 }

@@ -122,6 +122,8 @@ pub enum Question {
     OpenConnections,
     /// What does IPVS have beside its services?
     IpvsState(WantedConnections),
+    /// [`Question::Events`], with the kinds that level 1 lacks. For nodes that support level 3.
+    EventsAsJson(EventQuery),
 }
 
 impl Question {
@@ -129,7 +131,7 @@ impl Question {
     pub const fn is_of_directors(self) -> bool {
         match self {
             Question::Ipvs | Question::IpvsState(_) | Question::OpenConnections => true,
-            Question::Verify | Question::Events(_) | Question::Connections => false,
+            Question::Verify | Question::Events(_) | Question::EventsAsJson(_) | Question::Connections => false,
         }
     }
 }
@@ -149,6 +151,8 @@ pub enum Answer {
     OpenConnections(BTreeMap<VipName, OpenConnections>),
     /// What it has beside its services.
     IpvsState(IpvsState),
+    /// [`Answer::Events`], with each event as JSON.
+    EventsAsJson(Vec<String>, HandedOver),
 }
 
 /// What is said of a member that has answered another question.
@@ -166,9 +170,16 @@ impl Answer {
         if let Self::Ipvs(table) = self { Ok(table) } else { Err(OTHER_ANSWER.to_owned()) }
     }
 
-    /// To [`Question::Events`].
+    /// To [`Question::Events`] and [`Question::EventsAsJson`].
     pub fn events(self) -> Result<(Vec<Event>, HandedOver), String> {
-        if let Self::Events(events, handed_over) = self { Ok((events, handed_over)) } else { Err(OTHER_ANSWER.to_owned()) }
+        match self {
+            Self::Events(events, handed_over) => Ok((events, handed_over)),
+            // Skips the kinds of later releases.
+            Self::EventsAsJson(events, handed_over) => {
+                Ok((events.iter().filter_map(|json| serde_json::from_str(json).ok()).collect(), handed_over))
+            }
+            _ => Err(OTHER_ANSWER.to_owned()),
+        }
     }
 
     /// To [`Question::Connections`].

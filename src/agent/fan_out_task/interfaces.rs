@@ -5,6 +5,7 @@ use crate::{
     config::AgentConfig,
     kernel::io::address::{AddressError, interface_index},
     rules::ClusterState,
+    status::conditions::node::LocalProblem,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -31,16 +32,13 @@ pub(super) fn below_virtual_macs(state: &ClusterState, config: &AgentConfig) -> 
 }
 
 /// What keeps this director from holding groups, for people.
-pub fn interface_problems(state: &ClusterState, config: &AgentConfig) -> Vec<String> {
+pub fn interface_problems(state: &ClusterState, config: &AgentConfig) -> Vec<LocalProblem> {
     let (interfaces, absent) = interfaces(state, config);
     let own = state.rules.vips.values().filter(|group| group.preference.allows(&config.node));
     let each = own.flat_map(|group| group.interfaces().into_iter().map(move |called| (&group.name, called)));
     let here = each.filter_map(|(group, called)| Some((group, interfaces.get(called)?)));
     let missing = here.filter(|(_, interface)| absent.contains(*interface)).map(|(group, interface)| {
-        format!(
-            "node {} has no interface {interface} and leaves VIP group {group} to other directors until it appears: see `ip link`, and [interfaces] in agent.toml if it is called otherwise there",
-            config.node
-        )
+        LocalProblem::InterfaceMissing { node: config.node.clone(), interface: interface.clone(), group: group.clone() }
     });
     let unused = projections::unused_interface(state, config).filter(|_| !interfaces.is_empty());
     missing.chain(unused).collect()

@@ -186,7 +186,9 @@ fn interface_means_the_one_vip_network_and_the_table_names_each_of_several() {
 
 #[test]
 fn an_interface_that_means_nothing_is_said_to() {
-    let said = |named: &[&str], lines: &str| unused_interface(&groups_on(named), &config(lines));
+    let said = |named: &[&str], lines: &str| {
+        unused_interface(&groups_on(named), &config(lines)).map(|problem| crate::model::Problem::line(&problem))
+    };
     let ambiguous = said(&["eth0", "eth1"], "interface = \"bond0\"\n").unwrap();
     assert!(ambiguous.contains("[interfaces] what eth0 and what eth1 is called"), "{ambiguous}");
     assert_eq!(said(&["eth0", "eth0"], "interface = \"bond0\"\n"), None);

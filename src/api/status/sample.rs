@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::model::{Protocol, Scheduler};
+use crate::model::{Scope, Severity};
 use std::net::Ipv4Addr;
 
 fn name<T: std::str::FromStr<Err: std::fmt::Debug>>(text: &str) -> T {
@@ -30,6 +31,20 @@ fn node(text: &str, last: u8, role: crate::model::Role, reachable: bool) -> Node
         maintenance_since_unix_s: None,
         applied_index: None,
         state_hash: None,
+    }
+}
+
+fn condition(code: &str, severity: Severity, message: &str, fix: &str) -> Condition {
+    Condition {
+        code: code.to_owned(),
+        severity,
+        scope: Scope::Node,
+        subject: "r3".to_owned(),
+        node: Some(name("r3")),
+        since_unix_ms: 1_800_000_000_000,
+        message: message.to_owned(),
+        fix: fix.to_owned(),
+        advice: false,
     }
 }
 
@@ -160,6 +175,17 @@ pub(crate) fn status() -> Status {
         }],
         counts: PoolCounts { services: 1, servers: 3, servers_in: 1 },
         foreign: vec!["tcp 192.0.2.9:443 wrr".to_owned()],
+        health: Health::Warning,
+        conditions: vec![
+            condition("node_unreachable", Severity::Warning, "node r3 is not heard", "check the machine"),
+            Condition {
+                scope: Scope::Cluster,
+                subject: "cluster".to_owned(),
+                node: None,
+                advice: true,
+                ..condition("voters_are_real_servers", Severity::Info, "3 of 5 voters are real servers only", "add a witness")
+            },
+        ],
         problems: vec!["node r3 is not heard".to_owned()],
         notes: vec!["3 of 5 voters are real servers only".to_owned()],
         not_started: None,

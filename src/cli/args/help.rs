@@ -318,7 +318,7 @@ Examples:
 
 pub(super) const STATUS_HELP: &str = "\
 Shows the cluster as this node knows it: members, VIP holders, services, servers, and how each observer voted; who votes in the cluster's log and why; which keys are in \
-use. It works on any node, with or without a quorum.
+use. It works on any node, with or without a quorum. The first line says whether all is well. The exit code does not: for that, use `lvs-agent health`.
 
 A server is `in` when it gets new connections. `suspect` is an observer whose last probe failed; `(stale)` marks the vote of an observer that is not heard, which does not \
 count.

@@ -9,7 +9,7 @@ use crate::{
     cli::{CommandFailure, Exit, args::ExplainArgs, render, terminal},
     clock::{BootClock, Clock, unix_ms},
     events::EventHistory,
-    model::{Event, EventKind, ServerSelector, ServiceName, VipName},
+    model::{Event, EventKind, Scope, ServerSelector, ServiceName, Severity, VipName},
 };
 use serde::Serialize;
 use std::{net::IpAddr, time::Duration};
@@ -105,8 +105,8 @@ fn moves<'a>(history: &'a EventHistory, vip: &VipName) -> Vec<&'a Event> {
 
 /// What the status says of a VIP group beside its own lines.
 fn notes<'a>(status: &'a Status, vip: &VipName) -> Vec<&'a str> {
-    let begins = format!("VIP group {vip} ");
-    status.notes.iter().map(String::as_str).filter(|note| note.starts_with(&begins)).collect()
+    let notes = status.conditions.iter().filter(|note| note.severity == Severity::Info && note.scope == Scope::Vip);
+    notes.filter(|note| note.subject == vip.as_str()).map(|note| note.message.as_str()).collect()
 }
 
 /// The VIP group with this name or address, unless a server of a service is meant.

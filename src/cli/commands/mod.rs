@@ -7,6 +7,7 @@ mod configure;
 mod events;
 mod explain;
 mod export;
+pub(super) mod health;
 mod identity;
 mod init;
 mod ipvs;
@@ -61,16 +62,16 @@ pub fn run(args: &Args) -> ExitCode {
         .enable_all()
         .build()
         .map_err(|error| CommandFailure::new(Exit::Failed, format!("cannot start: {error}")))
-        .and_then(|runtime| runtime.block_on(dispatch(args)));
-    match ended {
-        Ok(exit) => exit.into(),
-        Err(failure) => fail(&failure),
-    }
+        .and_then(|runtime| match &args.command {
+            CliCommand::Health(how) => Ok(runtime.block_on(health::run(args, how))),
+            _ => runtime.block_on(dispatch(args)).map(ExitCode::from),
+        });
+    ended.unwrap_or_else(|failure| fail(&failure))
 }
 
 async fn dispatch(args: &Args) -> Result<Exit, CommandFailure> {
     match &args.command {
-        CliCommand::Run(_) | CliCommand::Worker(_) | CliCommand::ScriptRunner(_) => {
+        CliCommand::Run(_) | CliCommand::Worker(_) | CliCommand::ScriptRunner(_) | CliCommand::Health(_) => {
             Err(CommandFailure::new(Exit::Failed, "this is not a command for a running agent"))
         }
         CliCommand::Plan(plan) if plan.offline => plan::offline(plan),

@@ -61,7 +61,11 @@ async fn once(client: &Client, args: &StatusArgs) -> Result<Exit, CommandFailure
 }
 
 fn shown(status: &Status, args: &StatusArgs) -> String {
-    if args.matrix && status.cluster.is_some() { render::matrix(status, palette()) } else { render::status(status, palette()) }
+    if args.matrix && status.cluster.is_some() {
+        render::matrix(status, palette())
+    } else {
+        render::status(status, args.advice, palette())
+    }
 }
 
 async fn follow_json(client: &Client, args: &StatusArgs, every: Duration) -> Result<Exit, CommandFailure> {

@@ -13,9 +13,13 @@ use crate::{
 pub(in crate::cli) fn event(event: &Event, palette: Palette) -> String {
     let Event { unix_ms, node, kind, subject, text, seen_by, id: _, epoch: _ } = event;
     let tone = match kind {
-        EventKind::ServerDown | EventKind::ServiceShort | EventKind::NodeSilent => Tone::Bad,
+        EventKind::ConditionRaised | EventKind::ServerDown | EventKind::ServiceShort | EventKind::NodeSilent => Tone::Bad,
         EventKind::ServerLeftOut | EventKind::VipReleased | EventKind::DriftPutBack | EventKind::NodeRemoved => Tone::Warn,
-        EventKind::ServerUp | EventKind::ServerTakenIn | EventKind::ServiceRestored | EventKind::NodeHeard => Tone::Good,
+        EventKind::ConditionCleared
+        | EventKind::ServerUp
+        | EventKind::ServerTakenIn
+        | EventKind::ServiceRestored
+        | EventKind::NodeHeard => Tone::Good,
         EventKind::ServerMaintained
         | EventKind::VipTaken
         | EventKind::VipMoved

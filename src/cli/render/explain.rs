@@ -227,7 +227,7 @@ mod tests {
         let told = explanation(&status.services[0], &status.services[0].servers[0], Palette { colours: false });
         assert!(told.starts_with("http/r1 at 10.0.0.21:80: drained, 3 connections\n"), "{told}");
         assert!(told.ends_with("  to be in  `lvs-agent enable http/r1`\n"), "{told}");
-        let shown = super::super::status(&status, Palette { colours: false });
+        let shown = super::super::status(&status, false, Palette { colours: false });
         assert!(shown.lines().any(|line| line.trim() == "drained, 3 connections"), "{shown}");
     }
 }

@@ -6,6 +6,7 @@ mod event;
 mod explain;
 mod explain_vip;
 mod grid;
+mod health;
 pub(super) mod ipvs;
 mod lifecycle;
 mod maintenance;
@@ -22,6 +23,7 @@ pub(super) use configure::{Configured, ServiceOutcome, configuration_taken, conf
 pub(super) use event::{event, missing_events};
 pub(super) use explain::{changes, explanation};
 pub(super) use explain_vip::vip_explanation;
+pub(super) use health::{health_summary, plugin_line};
 pub(super) use lifecycle::{backup_summary, recovered, upgrade};
 pub(super) use maintenance::consequences;
 pub(super) use matrix::matrix;

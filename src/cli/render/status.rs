@@ -3,6 +3,7 @@
 use super::{
     WIDTH,
     grid::{Cell, Grid, Row, note_lines},
+    health::{first_line, info_lines, problem_lines},
     maintenance::{halted, slow_start, weighed, weight},
     text::{Palette, Tone, age, clean, columns, for_so_long, wrap},
 };
@@ -25,14 +26,15 @@ const SHOWN_SERVERS: usize = 200;
 const SPELT_OUT: usize = 5;
 
 /// The status as text.
-pub(in crate::cli) fn status(status: &Status, palette: Palette) -> String {
-    let mut lines = headline(status, palette);
+pub(in crate::cli) fn status(status: &Status, with_advice: bool, palette: Palette) -> String {
+    let mut lines = vec![first_line(status, palette)];
+    lines.extend(headline(status, palette));
     section(&mut lines, "NODES", nodes(status, palette), palette);
     section(&mut lines, "VIPS", vips(&status.vips, palette), palette);
     lines.extend(services(status, palette));
     section(&mut lines, "NOT OURS (in this node's kernel, left alone)", texts(&status.foreign, Tone::Plain, palette), palette);
-    section(&mut lines, "PROBLEMS", texts(&status.problems, Tone::Bad, palette), palette);
-    section(&mut lines, "NOTES", texts(&status.notes, Tone::Plain, palette), palette);
+    section(&mut lines, "PROBLEMS", problem_lines(status, palette), palette);
+    section(&mut lines, "NOTES", info_lines(status, with_advice, palette), palette);
     lines.push(String::new());
     lines.join("\n")
 }

@@ -54,6 +54,7 @@ mod tests {
             since_unix_ms: u64::MAX,
             message: text.to_owned(),
             fix: text.to_owned(),
+            advice: false,
         }
     }
 

@@ -110,13 +110,16 @@ impl OwnClock {
 
     /// In words; `None`: it is good.
     pub fn trouble(self) -> Option<String> {
+        self.deviation().map(|deviation| format!("its clock {deviation}"))
+    }
+
+    /// The way in which it is wrong, as the rest of a sentence about a clock.
+    pub fn deviation(self) -> Option<String> {
         match self {
             OwnClock::Good => None,
-            OwnClock::Slow { ppm } => Some(format!("its clock runs {} slower than those of most voters", percent(ppm))),
-            OwnClock::Fast { ppm } => Some(format!("its clock runs {} faster than those of most voters", percent(ppm))),
-            OwnClock::SlowerOfTwo { ppm } => {
-                Some(format!("its clock runs {} slower than that of the only other voter", percent(ppm)))
-            }
+            OwnClock::Slow { ppm } => Some(format!("runs {} slower than those of most voters", percent(ppm))),
+            OwnClock::Fast { ppm } => Some(format!("runs {} faster than those of most voters", percent(ppm))),
+            OwnClock::SlowerOfTwo { ppm } => Some(format!("runs {} slower than that of the only other voter", percent(ppm))),
         }
     }
 }

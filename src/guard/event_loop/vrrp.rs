@@ -1,6 +1,7 @@
 //! What the guard's loop does for virtual routers: it hands on what others advertise, where they are heard, and from which address this node may speak.
 
 use super::EventLoop;
+use crate::model::Problem;
 use crate::{
     clock::{BootClock, Clock},
     guard::leases::LeaseEvent,
@@ -26,7 +27,7 @@ impl EventLoop {
             }
         }
         if let Some(leases) = &self.leases {
-            self.executor.vrrp.tell_of(leases.strangers());
+            self.executor.vrrp.tell_of(leases.strangers().map(|problem| problem.line()));
         }
     }
 

@@ -6,7 +6,7 @@ use crate::{
     guard::{
         clock_report::Clocks,
         leases::LeaseEvent,
-        protocol::{AddressDrift, GroupOrder, Remarks, ToWorker},
+        protocol::{AddressDrift, GroupOrder, ToWorker},
         strays::{Stray, Strays},
     },
     model::Obstacles,
@@ -80,8 +80,8 @@ impl EventLoop {
     pub(super) fn tell_remarks(&mut self) {
         let clocks = self.clocks.as_ref().map(Clocks::problems).unwrap_or_default();
         let routers = self.leases.iter().flat_map(|leases| leases.unsent().chain(leases.strangers()));
-        let problems = clocks.into_iter().chain(self.watch.sightings.problems()).chain(routers).collect();
-        let remarks = Remarks { problems, notes: self.other_routers.notes(BootClock.now()) };
+        let notes = self.other_routers.notes(BootClock.now());
+        let remarks: Vec<_> = clocks.into_iter().chain(self.watch.sightings.problems()).chain(routers).chain(notes).collect();
         if self.greeted && self.watch.told.as_ref() != Some(&remarks) {
             self.watch.told = Some(remarks.clone());
             self.tell(ToWorker::Remarks(remarks));

@@ -7,6 +7,7 @@ use super::{
 use crate::{
     clock::BootInstant,
     guard::effect::Effect,
+    guard::problem::GuardProblem,
     model::VrrpInstance,
     vip::{HolderEffect, HolderState},
     vrrp::{RESIGNS, Router, RouterEffect, RouterEvent, RouterState, SignatureFlaw, checksum_form, destinations, sign},
@@ -136,21 +137,24 @@ impl GroupState {
     }
 
     /// That its own advertisements do not go out, in one line.
-    pub fn unsent(&self) -> Option<String> {
+    pub fn unsent(&self) -> Option<GuardProblem> {
         let Unsent { why, .. } = self.virtual_router.as_ref()?.unsent.as_ref()?;
         let (group, interface) = (&self.order.group.name, &self.order.group.interface);
-        Some(format!(
-            "this node cannot send VRRP advertisements for VIP group {group} on {interface} ({why}), so that other routers take it for dead: let IP protocol 112 out through its firewall"
-        ))
+        Some(GuardProblem::VrrpUnsent { group: group.clone(), interface: interface.clone(), error: why.clone() })
     }
 
     /// What is wrong with other routers that have its id, one line each.
-    pub fn strangers(&self) -> impl Iterator<Item = String> {
+    pub fn strangers(&self) -> impl Iterator<Item = GuardProblem> {
         let router = self.virtual_router.iter().flat_map(|router| &router.strangers);
         let (group, interface) = (&self.order.group.name, &self.order.group.interface);
         let vrid = self.order.group.vrrp.as_ref().map_or(0, |instance| instance.vrid);
-        router.map(move |(source, Stranger { why, remedy, .. })| {
-            format!("the VRRP router {source} on {interface} has the id {vrid} of VIP group {group}, and {why}: {remedy}")
+        router.map(move |(source, Stranger { why, remedy, .. })| GuardProblem::VrrpMismatch {
+            group: group.clone(),
+            interface: interface.clone(),
+            vrid,
+            router: *source,
+            mismatch: why.to_string(),
+            remedy: remedy.to_string(),
         })
     }
 

@@ -2,7 +2,10 @@
 
 use crate::{
     base::io::inherit,
-    guard::protocol::{AddressDrift, BEAT, GroupOrder, MAX_FRAME_BYTES, Pkcs8, Remarks, ToGuard, ToWorker},
+    guard::{
+        problem::GuardProblem,
+        protocol::{AddressDrift, BEAT, GroupOrder, MAX_FRAME_BYTES, Pkcs8, ToGuard, ToWorker},
+    },
     link::frame,
     model::{Fitness, NodeId, Obstacles, Ownership, PublicKey, TimingProfile, VipName},
     rules::security::KeyRing,
@@ -67,7 +70,7 @@ pub struct GuardChannel {
     /// What the kernel would not let it take, as the guard last said.
     pub obstacles: watch::Receiver<Obstacles>,
     /// What it sees on this node's interfaces, as it last said.
-    pub remarks: watch::Receiver<Remarks>,
+    pub remarks: watch::Receiver<Vec<GuardProblem>>,
     /// Changes of its addresses by other programs, as it puts them back.
     pub drifts: broadcast::Receiver<AddressDrift>,
     /// Why the kernel does not stop VIPs at the end of their leases, if it does not, as the guard last said.
@@ -113,7 +116,7 @@ impl GuardChannel {
         let (orders, orders_out) = mpsc::channel(ORDERS_QUEUED);
         let (ownership_in, ownership) = watch::channel(Ownership::new());
         let (obstacles_in, obstacles) = watch::channel(Obstacles::new());
-        let (remarks_in, remarks) = watch::channel(Remarks::default());
+        let (remarks_in, remarks) = watch::channel(Vec::new());
         let (drifts_in, drifts) = broadcast::channel(DRIFTS_QUEUED);
         let (no_fence_in, no_fence) = watch::channel(None);
         let (switched_over_in, switched_over) = watch::channel(None);
@@ -241,7 +244,7 @@ async fn write_orders(mut writer: OwnedWriteHalf, mut orders: mpsc::Receiver<ToG
 struct Told {
     ownership: watch::Sender<Ownership>,
     obstacles: watch::Sender<Obstacles>,
-    remarks: watch::Sender<Remarks>,
+    remarks: watch::Sender<Vec<GuardProblem>>,
     drifts: broadcast::Sender<AddressDrift>,
     no_fence: watch::Sender<Option<String>>,
     switched_over: watch::Sender<Option<(VipName, Duration)>>,
@@ -357,7 +360,7 @@ mod tests {
         say(&mut guard, ToWorker::Ownership(held.clone(), obstacles.clone(), Some("no nftables".to_owned()))).await;
         channel.obstacles.changed().await.unwrap();
         assert_eq!((&*channel.ownership.borrow(), &*channel.obstacles.borrow()), (&held, &obstacles));
-        let remarks = Remarks { problems: vec!["eth1 has no carrier".to_owned()], notes: Vec::new() };
+        let remarks = vec![GuardProblem::OwnClock { deviation: "runs slow".to_owned() }];
         say(&mut guard, ToWorker::Remarks(remarks.clone())).await;
         channel.remarks.changed().await.unwrap();
         assert_eq!(*channel.remarks.borrow(), remarks);

@@ -2,7 +2,7 @@
 
 use crate::{
     clock::BootInstant,
-    guard::{protocol::Remarks, sightings::Sightings},
+    guard::{problem::GuardProblem, sightings::Sightings},
     kernel::io::changes::{Change, Changes, Taken},
     repeats::{Repeat, Repeats},
 };
@@ -26,7 +26,7 @@ pub struct Watch {
     /// A thread of the guard is making a list. What the kernel says meanwhile waits, since it may be newer.
     is_listing: bool,
     /// What the worker was last told.
-    pub told: Option<Remarks>,
+    pub told: Option<Vec<GuardProblem>>,
     missed: Repeat,
     failing: Repeats<()>,
 }

@@ -3,6 +3,7 @@
 use super::{Leases, Step, deadlines::is_due, work::Work};
 use crate::{
     guard::group_state::{GroupState, HeardAdvertisement, Part, VrrpEvent},
+    guard::problem::GuardProblem,
     model::{Fitness, NodeId, VipName},
     vip::HolderEvent,
 };
@@ -35,12 +36,12 @@ impl Leases {
     }
 
     /// Groups for which this node's own advertisements do not go out, one line each.
-    pub fn unsent(&self) -> impl Iterator<Item = String> {
+    pub fn unsent(&self) -> impl Iterator<Item = GuardProblem> {
         self.groups_here.values().filter_map(GroupState::unsent)
     }
 
     /// What is wrong with other routers that have the id of a group, one line each.
-    pub fn strangers(&self) -> impl Iterator<Item = String> {
+    pub fn strangers(&self) -> impl Iterator<Item = GuardProblem> {
         self.groups_here.values().flat_map(GroupState::strangers)
     }
 

@@ -104,13 +104,13 @@ fn a_director_whose_link_is_down_is_barred_and_so_is_one_without_the_interface_a
     let barred = Judgement { barred: barred("its interface eth1 has no carrier"), ..Judgement::default() };
     assert_eq!(sightings.judge(&Claims::default(), false, at(0)), barred);
     assert_eq!(
-        sightings.problems(),
+        sightings.problems().iter().map(crate::model::Problem::line).collect::<Vec<_>>(),
         ["interface eth1 of this node has no carrier: VIP group web is left to other directors until it is up"]
     );
     assert_eq!(sightings.judge(&Claims::default(), false, at(1)), barred);
     sightings.change(Change::LinkGone { index: ETH1 }, at(2));
     assert_eq!(sightings.judge(&Claims::default(), false, at(2)).barred, self::barred("no interface eth1"));
-    assert_eq!(sightings.problems(), [""; 0]);
+    assert_eq!(sightings.problems(), []);
     assert_eq!(machine(&[OTHER], LinkState::NoCarrier).judge(&Claims::default(), false, at(0)), Judgement::default());
 }
 
@@ -172,7 +172,7 @@ fn a_vip_is_a_stray_on_any_interface_but_lo_and_where_the_leases_have_put_it() {
     let claims = Claims { ours: held().ours, held: BTreeMap::new() };
     assert_eq!(sightings.judge(&claims, false, at(1)).strays, [stray("eth0")], "not where it is being put on or taken off");
     assert!(
-        sightings.problems()[0].contains("has put 192.0.2.10 of VIP group web on eth0 of this node"),
+        sightings.problems()[0].to_string().contains("has put 192.0.2.10 of VIP group web on eth0 of this node"),
         "{:?}",
         sightings.problems()
     );

@@ -25,7 +25,7 @@ fn a_drained_server_is_out_and_a_note_says_until_when() {
     let r1 = &status.services[0].servers[0];
     let said = r1.maintenance.clone().unwrap();
     assert_eq!((r1.state, said.state, said.since_unix_s, said.connections), (Pool::Out, Some(Halt::Drained), Some(5), None));
-    assert_eq!(status.notes, ["http/r1 is drained, until `lvs-agent enable SERVER`"]);
+    assert_eq!(status.notes, ["http/r1 is drained: `lvs-agent enable SERVER` ends it"]);
     assert_eq!(status.problems, [""; 0]);
 }
 

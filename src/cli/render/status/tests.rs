@@ -7,12 +7,12 @@ const PLAIN: Palette = Palette { colours: false };
 
 #[test]
 fn a_cluster_with_troubles() {
-    insta::assert_snapshot!(status(&sample::status(), PLAIN));
+    insta::assert_snapshot!(status(&sample::status(), true, PLAIN));
 }
 
 #[test]
 fn a_cluster_with_long_names_fits_the_terminal() {
-    let text = status(&sample::status_with_long_names(), PLAIN);
+    let text = status(&sample::status_with_long_names(), true, PLAIN);
     for line in text.lines() {
         assert!(columns(line) <= WIDTH, "{} columns: {line}", columns(line));
     }
@@ -31,28 +31,28 @@ fn zones_and_a_rotation_are_shown_where_there_are_any() {
     security.rotating = Some("gossip key k2 is being distributed".to_owned());
     sample.services.clear();
     sample.vips.clear();
-    insta::assert_snapshot!(status(&sample, PLAIN));
+    insta::assert_snapshot!(status(&sample, true, PLAIN));
     sample.cluster.as_mut().unwrap().security.authority = None;
-    assert!(status(&sample, PLAIN).contains("certificates from your own ca"));
+    assert!(status(&sample, true, PLAIN).contains("certificates from your own ca"));
 }
 
 #[test]
 fn colours_change_no_text() {
     for sample in [sample::status(), sample::status_with_long_names()] {
-        let coloured = status(&sample, Palette { colours: true });
+        let coloured = status(&sample, true, Palette { colours: true });
         assert!(coloured.contains("\x1b[31mout\x1b[0m"));
         let mut bare = coloured;
         for code in ["0", "1", "2", "31", "32", "33"] {
             bare = bare.replace(&format!("\x1b[{code}m"), "");
         }
         let strip_ends = |text: &str| text.lines().map(str::trim_end).collect::<Vec<_>>().join("\n");
-        assert_eq!(strip_ends(&bare), strip_ends(&status(&sample, PLAIN)));
+        assert_eq!(strip_ends(&bare), strip_ends(&status(&sample, true, PLAIN)));
     }
 }
 
 #[test]
 fn a_node_outside_a_cluster_is_told_what_to_do() {
-    let text = status(&Status::outside("d9".parse().unwrap()), PLAIN);
+    let text = status(&Status::outside("d9".parse().unwrap()), true, PLAIN);
     let expected = format!(
         "no cluster, as d9 knows it, lvs-agent {}\n\nPROBLEMS\n  not in a cluster: run `lvs-agent init`, or `lvs-agent join SEED --token TOKEN`\n",
         crate::base::build::version()
@@ -63,7 +63,7 @@ fn a_node_outside_a_cluster_is_told_what_to_do() {
 #[test]
 fn a_node_whose_member_cannot_start_is_not_taken_for_one_without_a_cluster() {
     let why = crate::api::AdminError::NotStarted("set `node = \"d1\"` in agent.toml".to_owned());
-    let text = status(&Status::without_member("d9".parse().unwrap(), &why), PLAIN);
+    let text = status(&Status::without_member("d9".parse().unwrap(), &why), true, PLAIN);
     let expected = format!(
         "NOT STARTED, as d9 knows it, lvs-agent {}\n\nPROBLEMS\n  this node has not started: set `node = \"d1\"` in agent.toml\n",
         crate::base::build::version()
@@ -80,7 +80,7 @@ fn a_lost_quorum_and_a_vip_without_or_with_two_holders_stand_out() {
     (vip.holder, vip.epoch, vip.held_ms) = (None, None, None);
     vip.holders = ["d1", "d2"].map(|name| name.parse().unwrap()).to_vec();
     vip.why_unheld = Some("d1: no interface eth9; d2: not heard".to_owned());
-    let text = status(&sample, PLAIN);
+    let text = status(&sample, true, PLAIN);
     for part in [
         "NO QUORUM",
         "leader none",
@@ -96,7 +96,7 @@ fn a_lost_quorum_and_a_vip_without_or_with_two_holders_stand_out() {
 fn a_probe_result_cannot_move_the_cursor() {
     let mut sample = sample::status();
     sample.services[0].servers[1].why = "\x1b[2J\nall is well".to_owned();
-    let text = status(&sample, PLAIN);
+    let text = status(&sample, true, PLAIN);
     assert!(!text.contains('\x1b') && text.contains("out: ?[2J?all is well"), "{text}");
 }
 
@@ -112,12 +112,12 @@ fn of_many_servers_those_that_are_out_are_shown_and_all_are_counted() {
     wide.name = "wide".parse().unwrap();
     wide.servers = vec![wide.servers[1].clone(); SHOWN_SERVERS];
     sample.services.push(wide);
-    let text = status(&sample, PLAIN);
+    let text = status(&sample, true, PLAIN);
     let shown: Vec<&str> = text.lines().filter(|line| line.starts_with("SERVICE")).collect();
     assert_eq!(shown, ["SERVICE http: tcp port 80 on web (10.0.0.100), wlc, dr", "SERVICES"]);
     let summary = "  65536 with 262144 servers, 262140 of them in; 1 more have servers that are out";
     assert!(text.contains(summary), "{text}");
     // One that was asked for is shown, however it is.
     sample.services = vec![well];
-    assert!(status(&sample, PLAIN).contains("SERVICE well: "));
+    assert!(status(&sample, true, PLAIN).contains("SERVICE well: "));
 }

@@ -1,6 +1,7 @@
 //! Tests of a group that is held by VRRP, as the guard does it: two directors that hear each other's advertisements.
 
 use super::*;
+use crate::model::Problem;
 use crate::{
     guard::effect::HeldBy,
     model::{VrrpHmac, VrrpHmacMode, VrrpInstance, VrrpKey},
@@ -198,7 +199,7 @@ fn an_owner_is_master_at_once_however_fit_it_is_and_names_another_one() {
     assert_eq!(world.holders(), [D2]);
     world.event(D2, LeaseEvent::Advertised(from_stranger(255)));
     assert_eq!(
-        world.node(D2).leases.strangers().collect::<Vec<_>>(),
+        world.node(D2).leases.strangers().map(|problem| problem.line()).collect::<Vec<_>>(),
         [
             "the VRRP router 10.0.0.9 on eth0 has the id 51 of VIP group web, and has the priority 255 as this node has, which is for one router alone: give one of them a lower one"
         ]
@@ -231,7 +232,7 @@ fn a_master_that_cannot_send_says_so_and_leaves_the_vip_to_another_one() {
     let unsent = |world: &mut World| {
         let why = "Operation not permitted".to_owned();
         world.event(D1, LeaseEvent::Unsent { group: web(), to: vec![crate::vrrp::MULTICAST_V4.into()], why });
-        world.node(D1).leases.unsent().collect::<Vec<_>>()
+        world.node(D1).leases.unsent().map(|problem| problem.line()).collect::<Vec<_>>()
     };
     let said = "this node cannot send VRRP advertisements for VIP group web on eth0 (Operation not permitted), so that other routers take it for dead: let IP protocol 112 out through its firewall";
     assert_eq!((unsent(&mut world), world.holders()), (vec![said.to_owned()], vec![D1]));
@@ -248,7 +249,7 @@ fn a_master_that_does_not_hear_this_one_is_named() {
     run(&mut world, 3300);
     let mut claims = |times: u32| {
         (0..times).for_each(|_| world.event(D1, LeaseEvent::Advertised(from_stranger(90))));
-        world.node(D1).leases.strangers().collect::<Vec<_>>()
+        world.node(D1).leases.strangers().map(|problem| problem.line()).collect::<Vec<_>>()
     };
     assert_eq!(claims(3), [""; 0], "they may have been under way");
     assert_eq!(
@@ -311,7 +312,7 @@ fn routers_that_do_not_go_together_are_named() {
         let mut heard = from_stranger(90);
         change(&mut heard);
         world.event(D1, LeaseEvent::Advertised(heard));
-        world.node(D1).leases.strangers().collect::<Vec<_>>()
+        world.node(D1).leases.strangers().map(|problem| problem.line()).collect::<Vec<_>>()
     };
     assert_eq!(heard(|_| {}), [""; 0]);
     assert_eq!(heard(|heard| heard.vrid = 52), [""; 0], "it is another virtual router");
@@ -336,7 +337,7 @@ fn a_router_whose_advertisements_cannot_be_read_is_named_for_a_minute() {
     assert_eq!(world.node(D1).leases.strangers().count(), 0, "it is another virtual router");
     world.event(D1, LeaseEvent::Advertised(heard));
     let said = "the VRRP router 10.0.0.9 on eth0 has the id 51 of VIP group web, and advertises no address: give one of them another id, or both the same settings";
-    assert_eq!(world.node(D1).leases.strangers().collect::<Vec<_>>(), [said]);
+    assert_eq!(world.node(D1).leases.strangers().map(|problem| problem.line()).collect::<Vec<_>>(), [said]);
     run(&mut world, 59_000);
     assert_eq!(world.node(D1).leases.strangers().count(), 1);
     run(&mut world, 3000);
@@ -359,7 +360,7 @@ fn routers_that_sign_by_the_same_key_hear_each_other_and_others_are_named() {
     run(&mut world, 5000);
     assert_eq!(world.holders(), [D1]);
     assert_eq!(holding(&mut world, D2), Holding::Backup { priority: 100, master: Some(source(D1)) });
-    assert_eq!(world.node(D2).leases.strangers().collect::<Vec<_>>(), [""; 0]);
+    assert_eq!(world.node(D2).leases.strangers().map(|problem| problem.line()).collect::<Vec<_>>(), [""; 0]);
     for (order, said) in [
         (
             signed_by(8, 200),
@@ -370,7 +371,7 @@ fn routers_that_sign_by_the_same_key_hear_each_other_and_others_are_named() {
         world.event(D1, LeaseEvent::Groups(vec![order]));
         run(&mut world, 5000);
         assert_eq!(world.holders(), [D1, D2], "D2 does not believe D1: {said}");
-        let named = world.node(D2).leases.strangers().collect::<Vec<_>>();
+        let named = world.node(D2).leases.strangers().map(|problem| problem.line()).collect::<Vec<_>>();
         assert!(named.len() == 1 && named[0].ends_with(said), "{named:?}");
     }
     world.event(D1, LeaseEvent::Groups(vec![signed_by(7, 200)]));
@@ -388,7 +389,7 @@ fn a_master_that_another_one_does_not_believe_says_that_it_may_be_the_keys() {
     }
     run(&mut world, 10_000);
     assert_eq!(world.holders(), [D1, D2], "D1 does not sign, and D2 believes nothing else");
-    let named = world.node(D1).leases.strangers().collect::<Vec<_>>();
+    let named = world.node(D1).leases.strangers().map(|problem| problem.line()).collect::<Vec<_>>();
     assert!(
         named.len() == 1 && named[0].ends_with("through the firewalls of both, and have both sign by the same keys"),
         "{named:?}"

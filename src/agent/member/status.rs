@@ -1,0 +1,78 @@
+//! Gathers a member's inputs for `status`.
+
+use super::Member;
+use crate::{
+    agent::fan_out_task::interface_problems,
+    api::Status,
+    clock::{BootClock, Clock, unix_ms},
+    model::{Condition, ServiceName},
+    reconcile::ReconcileReport,
+    status::{
+        self, StatusInput,
+        conditions::{self, node::LocalProblem, start_times},
+    },
+};
+use std::sync::{Arc, PoisonError};
+
+impl Member {
+    /// All that this node knows.
+    pub fn status(&self, service: Option<&ServiceName>) -> Status {
+        self.dated(service, status::status)
+    }
+
+    /// The conditions of [`Self::status`], at a fraction of its cost.
+    pub fn conditions(&self) -> Vec<Condition> {
+        self.dated(None, status::summary).conditions
+    }
+
+    /// The notes that `plan` and `apply` repeat.
+    pub fn notes(&self) -> Vec<String> {
+        let (notes, now) = (conditions::notes(&self.state(), &self.raft_view.borrow()), unix_ms(BootClock.unix_now()));
+        notes.iter().map(|note| Condition::new(note, &self.config.node, now).to_string()).collect()
+    }
+
+    /// Calls `look` with everything from which a status is made.
+    pub fn look<T>(&self, service: Option<&ServiceName>, look: impl FnOnce(&StatusInput<'_>) -> T) -> T {
+        // Cloned, because a borrow would block the tasks that send new values.
+        let (state, view, own) = (self.state(), self.view(), self.own.borrow().clone());
+        let (raft, report) = (self.raft_view.borrow().clone(), self.report());
+        let start_times = self.start_times.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        look(&StatusInput {
+            me: &self.config.node,
+            state: &state,
+            view: &view,
+            raft: &raft,
+            report: &report,
+            own: &own,
+            voters_why: &self.raft().voters_why(),
+            configured: &self.config.roles,
+            interfaces: &interface_problems(&state, &self.config),
+            posted: &self.machine.conditions.all(),
+            start_times: &start_times,
+            unix_now: BootClock.unix_now(),
+            service,
+        })
+    }
+
+    /// Makes a status, and keeps the start times of its conditions for the next one.
+    fn dated(&self, service: Option<&ServiceName>, make: fn(&StatusInput<'_>) -> Status) -> Status {
+        self.post_own_problems();
+        let status = self.look(service, make);
+        *self.start_times.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(start_times(&status.conditions));
+        status
+    }
+
+    /// Posts the problems of the guard, and of the tasks that report by a channel of their own.
+    fn post_own_problems(&self) {
+        let board = &self.machine.conditions;
+        board.set("guard", self.seen_by_guard.borrow().iter().cloned());
+        board.set("renewal", self.troubles.borrow().iter().cloned().map(LocalProblem::RenewalFailed));
+        let (events, moves) = (self.untold.borrow().clone(), self.unmoved.borrow().clone());
+        let events = events.into_iter().map(|(receiver, error)| LocalProblem::EventsUndelivered { receiver, error });
+        let moves = moves.into_iter().map(|(receiver, error)| LocalProblem::MovesUndelivered { receiver, error });
+        board.set("notify", events.chain(moves));
+        let ReconcileReport { error, unprogrammed, .. } = self.report();
+        let affects_held_vip = unprogrammed.keys().any(|vip| self.view().holds(&self.config.node, vip));
+        board.set("reconcile", error.map(|error| LocalProblem::KernelRefuses { error, affects_held_vip }));
+    }
+}

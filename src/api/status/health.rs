@@ -1,0 +1,85 @@
+//! The overall health of a cluster, and how conditions enter a status.
+
+use super::Status;
+use crate::{
+    api::AdminError,
+    clock::{BootClock, Clock, unix_ms},
+    model::{Condition, Problem, Severity, Subject},
+};
+use serde::{Deserialize, Serialize};
+
+/// The severity of the worst condition.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Health {
+    /// There is no warning and no critical condition.
+    Ok,
+    /// See [`Severity::Warning`].
+    Warning,
+    /// See [`Severity::Critical`].
+    Critical,
+    /// The node has no running member, or its agent is too old to report conditions.
+    #[default]
+    Unknown,
+}
+
+impl Health {
+    /// The health that these conditions amount to.
+    pub fn of<'a>(conditions: impl IntoIterator<Item = &'a Condition>) -> Self {
+        match conditions.into_iter().map(|condition| condition.severity).max() {
+            Some(Severity::Critical) => Self::Critical,
+            Some(Severity::Warning) => Self::Warning,
+            Some(Severity::Info) | None => Self::Ok,
+        }
+    }
+}
+
+impl Status {
+    /// Adds a problem of the answering node that dates from `since_unix_ms`.
+    pub fn add(&mut self, problem: &dyn Problem, since_unix_ms: u64) {
+        let condition = Condition::local(problem, &self.this, since_unix_ms);
+        self.add_line(&condition);
+        let place = self.conditions.partition_point(|other| other.severity >= condition.severity);
+        self.conditions.insert(place, condition);
+        if self.cluster.is_some() {
+            self.health = Health::of(&self.conditions);
+        }
+    }
+
+    /// Adds a condition's text to `problems` or `notes`.
+    pub fn add_line(&mut self, condition: &Condition) {
+        let lines = if condition.severity == Severity::Info { &mut self.notes } else { &mut self.problems };
+        lines.push(condition.to_string());
+    }
+
+    pub(super) fn with_no_member(mut self, why: &AdminError) -> Self {
+        self.conditions = vec![Condition::local(&NoMember(why), &self.this, unix_ms(BootClock.unix_now()))];
+        self
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct NoMember<'a>(&'a AdminError);
+
+impl Problem for NoMember<'_> {
+    fn code(&self) -> &'static str {
+        if matches!(self.0, AdminError::NotInCluster) { "not_in_cluster" } else { "member_not_started" }
+    }
+
+    fn severity(&self) -> Severity {
+        if matches!(self.0, AdminError::NotInCluster) { Severity::Warning } else { Severity::Critical }
+    }
+
+    fn subject(&self) -> Subject {
+        Subject::ThisNode
+    }
+
+    fn fix(&self) -> String {
+        match self.0 {
+            AdminError::NotInCluster => "run `lvs-agent init` or `lvs-agent join`",
+            _ => "the agent retries; see `journalctl -u lvs-agent`",
+        }
+        .to_owned()
+    }
+}

@@ -1,0 +1,111 @@
+//! `lvs-agent health`, which follows the conventions of Nagios plugins.
+
+use super::{client, print_json};
+use crate::{
+    api::{Status, status::Health},
+    cli::{Args, CommandFailure, Exit, args::HealthArgs, render, terminal},
+    model::{Condition, Scope, ServiceName, Severity},
+};
+use serde::Serialize;
+use std::process::ExitCode;
+use tokio::time::timeout;
+
+#[derive(Debug, Serialize)]
+struct Report {
+    health: Health,
+    summary: String,
+    /// The warnings and critical conditions, the worst first.
+    conditions: Vec<Condition>,
+}
+
+/// Prints one line whatever happens, since a monitoring system shows only standard output.
+pub(super) async fn run(args: &Args, how: &HealthArgs) -> ExitCode {
+    let report = match status(args, how).await {
+        Ok(status) => Report::of(status, how.service.as_ref()),
+        Err(failure) => Report::unknown(failure.lines.join("; ")),
+    };
+    let printed = match how.json {
+        true => print_json(&report),
+        false => terminal::print(&render::plugin_line(report.health, &report.summary, &report.conditions)),
+    };
+    exit_code(printed.map_or(Health::Unknown, |()| report.health))
+}
+
+/// Reports wrong arguments as unknown: their usual exit code, 2, would mean critical.
+pub(in crate::cli) fn wrong_usage(error: &clap::Error) -> ExitCode {
+    let text = error.to_string();
+    // The exit code says the same if the line cannot be printed.
+    let _ = terminal::print(&render::plugin_line(Health::Unknown, text.lines().next().unwrap_or_default(), &[]));
+    exit_code(Health::Unknown)
+}
+
+fn exit_code(health: Health) -> ExitCode {
+    ExitCode::from(match health {
+        Health::Ok => 0,
+        Health::Warning => 1,
+        Health::Critical => 2,
+        Health::Unknown => 3,
+    })
+}
+
+async fn status(args: &Args, how: &HealthArgs) -> Result<Status, CommandFailure> {
+    let late = |_| CommandFailure::new(Exit::NoQuorum, format!("the agent did not respond within {:?}", how.timeout));
+    Ok(timeout(how.timeout, client(args)?.status_of(how.service.as_ref())).await.map_err(late)??)
+}
+
+impl Report {
+    fn unknown(summary: String) -> Self {
+        Self { health: Health::Unknown, summary, conditions: Vec::new() }
+    }
+
+    fn of(mut status: Status, service: Option<&ServiceName>) -> Self {
+        if let Some(name) = service.filter(|_| status.health != Health::Unknown) {
+            let Some(vip) = status.services.iter().find(|listed| listed.name == *name).map(|listed| listed.vip.clone()) else {
+                return Self::unknown(format!("no service is called {name}: `lvs-agent status` lists them"));
+            };
+            status.conditions.retain(|condition| match condition.scope {
+                Scope::Service | Scope::Server => condition.subject.split('/').next() == Some(name.as_str()),
+                Scope::Vip => condition.subject == vip.as_str(),
+                Scope::Cluster | Scope::Node => true,
+            });
+            status.health = Health::of(&status.conditions);
+        }
+        let summary = render::health_summary(&status);
+        status.conditions.retain(|condition| condition.severity > Severity::Info);
+        Self { health: status.health, summary, conditions: status.conditions }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::status::sample;
+
+    fn with_another_service_down() -> Status {
+        let mut status = sample::status();
+        let node = status.conditions[0].clone();
+        let down = Condition { severity: Severity::Critical, scope: Scope::Service, subject: "other".to_owned(), ..node };
+        status.conditions.insert(0, down);
+        Status { health: Health::Critical, ..status }
+    }
+
+    #[test]
+    fn service_filter_ignores_other_services_but_not_nodes() {
+        let own = sample::status().services[0].name.clone();
+        assert_eq!(Report::of(with_another_service_down(), None).health, Health::Critical);
+        assert_eq!(Report::of(with_another_service_down(), Some(&own)).health, Health::Warning);
+    }
+
+    #[test]
+    fn misspelt_service_is_unknown() {
+        assert_eq!(Report::of(sample::status(), Some(&"nosuch".parse().unwrap())).health, Health::Unknown);
+    }
+
+    #[test]
+    fn agent_without_conditions_is_unknown() {
+        let mut json = serde_json::to_value(sample::status()).unwrap();
+        json.as_object_mut().unwrap().retain(|key, _| key != "health" && key != "conditions");
+        let report = Report::of(serde_json::from_value(json).unwrap(), None);
+        assert!(report.health == Health::Unknown && report.summary.contains("upgrade"), "{report:?}");
+    }
+}

@@ -1,0 +1,68 @@
+//! Conditions that need no action.
+
+use crate::model::{Level, NodeName, Problem, Severity, Subject, VipName};
+
+/// Something that is good to know.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum Note {
+    #[error(
+        "{} of {voters} voters are real servers only ({}). Without them there is no majority: rules cannot be changed, no node can join, and VIPs are held by fallback, or by nobody where `on_quorum_loss` is \"release\"",
+        servers.len(),
+        servers.join(", ")
+    )]
+    RealServersDecide { servers: Vec<String>, voters: usize, lacking: usize, idle: Vec<String> },
+    #[error("{} {} in maintenance, without VIPs", .0.join(", "), if .0.len() == 1 { "is" } else { "are" })]
+    NodesInMaintenance(Vec<String>),
+    #[error("{}{}", named.join(", "), if *more > 0 { format!(" and {more} more servers are out of service") } else { String::new() })]
+    ServersOutOfService { named: Vec<String>, more: usize },
+    #[error("VIP group {group} is on {holder}, which it prefers less than {}", preferred.join(", "))]
+    VipNotOnPreferred { group: VipName, holder: NodeName, preferred: Vec<String> },
+    #[error("every node supports level {0}")]
+    UpgradeUnfinished(Level),
+}
+
+impl Problem for Note {
+    fn code(&self) -> &'static str {
+        match self {
+            Self::RealServersDecide { .. } => "voters_are_real_servers",
+            Self::NodesInMaintenance(_) => "node_in_maintenance",
+            Self::ServersOutOfService { .. } => "server_out_of_service",
+            Self::VipNotOnPreferred { .. } => "vip_not_on_preferred",
+            Self::UpgradeUnfinished(_) => "upgrade_unfinished",
+        }
+    }
+
+    fn severity(&self) -> Severity {
+        Severity::Info
+    }
+
+    fn subject(&self) -> Subject {
+        match self {
+            Self::VipNotOnPreferred { group, .. } => Subject::Vip(group.clone()),
+            _ => Subject::Cluster,
+        }
+    }
+
+    fn fix(&self) -> String {
+        match self {
+            Self::RealServersDecide { lacking: 0, idle, .. } => {
+                format!("{} could vote instead: `lvs-agent node list` says why not", idle.join(", "))
+            }
+            Self::RealServersDecide { lacking: 1, .. } => {
+                "one more director or witness would vote instead of a real server".to_owned()
+            }
+            Self::RealServersDecide { lacking, .. } => {
+                format!("{lacking} more directors or witnesses would vote instead of real servers")
+            }
+            Self::NodesInMaintenance(_) => "`lvs-agent maintenance off NODE` ends it".to_owned(),
+            Self::ServersOutOfService { .. } => "`lvs-agent enable SERVER` ends it".to_owned(),
+            Self::VipNotOnPreferred { group, .. } => format!("`lvs-agent switchover {group}` moves it"),
+            Self::UpgradeUnfinished(_) => "`lvs-agent upgrade finish` enables its features, and rules out a downgrade".to_owned(),
+        }
+    }
+
+    fn is_advice(&self) -> bool {
+        matches!(self, Self::RealServersDecide { .. })
+    }
+}
