@@ -99,7 +99,7 @@ mark
 ended 0 on d1 lvs-agent apply "$nowhere"
 warned "server http/r3: no member of the cluster is at 10.0.0.99,"
 unheld="no node holds VIP group web: d1: no interface eth9; d2: no interface eth9"
-says_why() { [ "$(status "$1" '.problems[] | select(startswith("no node holds"))')" = "$unheld" ]; }
+says_why() { [ "$(status "$1" '.conditions[] | select(.code == "vip_unheld") | .message')" = "$unheld" ]; }
 expect "a director says why nobody holds the VIP" wait_until 5 says_why d2
 expect "a real server says it too" wait_until 5 says_why r1
 sleep 20
@@ -107,7 +107,7 @@ lines() { tail -n +$((${MARK[$LVS_LAB_LOG/$2.agent.log]} + 1)) "$LVS_LAB_LOG/$2.
 for director in d1 d2; do expect_eq "lines in the log of $director" "$(lines eth9 "$director")" 1; done
 # The interface comes, without a carrier at first: it takes no VIP, which is said.
 on d2 ip link add eth9 type veth peer name eth8
-no_carrier() { [ "$(status "$1" '.problems[] | select(startswith("no node holds"))')" = "no node holds VIP group web: d1: no interface eth9; d2: its interface eth9 is set down" ]; }
+no_carrier() { [ "$(status "$1" '.conditions[] | select(.code == "vip_unheld") | .message')" = "no node holds VIP group web: d1: no interface eth9; d2: its interface eth9 is set down" ]; }
 expect "an interface that is down takes no VIP, and that is said" wait_until 5 no_carrier r1
 on d2 ip link set eth8 up
 on d2 ip link set eth9 up

@@ -200,7 +200,13 @@ mod tests {
     fn an_order_adds_to_what_is_found_and_never_speaks_for_a_server_that_is_down() {
         let word = |seen, weight: Option<u16>, reason: &str| {
             let weight = weight.map(crate::model::Weight);
-            let observation = Observation { seen, reason: reason.into(), weight, since_unix_ms: 0, fingerprint: 0 };
+            let observation = Observation {
+                seen,
+                reason: reason.split("; ").map(Into::into).collect(),
+                weight,
+                since_unix_ms: 0,
+                fingerprint: 0,
+            };
             Arc::new(BTreeMap::from([(target("web", "r1"), observation)]))
         };
         let (up, down, drained) = (

@@ -212,7 +212,7 @@ mod tests {
     }
 
     fn lines(state: &ClusterState, view: &ClusterView) -> Vec<String> {
-        disagreements(state, view).iter().map(ToString::to_string).collect()
+        disagreements(state, view).iter().map(Problem::line).collect()
     }
 
     #[test]

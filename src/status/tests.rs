@@ -4,7 +4,7 @@ use super::*;
 use crate::{
     api::status::ServerStatus,
     gossip::{Facts, NodeView},
-    model::{Fingerprint, KeyId, Role, Secret},
+    model::{Fingerprint, KeyId, Problem, Role, Secret, Severity},
     reconcile::{Decision, Presence},
     rules::{
         Command, SecurityChange, Verdict,
@@ -179,7 +179,10 @@ fn the_newest_claim_is_the_holders_and_two_claims_are_a_problem() {
         let vip = world.vip();
         assert_eq!((vip.holder, vip.holders), (Some(name("d2")), names(&["d2", "d1"])));
         assert_eq!((vip.epoch, vip.held_ms), (Some(epoch), Some(NOW_MS - since)));
-        assert_eq!(world.problems(), ["VIP group front is claimed by more than one node: [d2, d1]"]);
+        assert_eq!(
+            world.problems(),
+            ["VIP group front is claimed by more than one node: d2, d1: check that these directors can reach each other"]
+        );
     }
 }
 
@@ -196,12 +199,19 @@ fn a_dead_nodes_claim_is_not_counted() {
     world.holds("d2", 9, 9_000);
     world.node("d2").live = false;
     assert_eq!((world.vip().holder, world.vip().holders), (Some(name("d1")), names(&["d1"])));
-    assert_eq!(world.problems(), ["node d2 is not heard"]);
+    assert_eq!(world.problems(), ["node d2 is not heard: check the machine, its agent and the network"]);
     world.node("d1").live = false;
     let vip = world.vip();
     assert_eq!((vip.holder, vip.holders, vip.epoch, vip.held_ms), (None, names(&[]), None, None));
-    let unheld = "no node holds VIP group front: no majority of the voters is heard (d1, d2 not); d1: not heard; d2: not heard";
-    assert_eq!(world.problems(), ["node d1 is not heard", "node d2 is not heard", unheld]);
+    let unheld = "no node holds VIP group front: no majority of the voters is heard (d1, d2 not); d1: not heard; d2: not heard: see `lvs-agent explain front`";
+    assert_eq!(
+        world.problems(),
+        [
+            "node d1 is not heard: check the machine, its agent and the network",
+            "node d2 is not heard: check the machine, its agent and the network",
+            unheld
+        ]
+    );
 }
 
 #[test]
@@ -220,7 +230,7 @@ fn a_vip_that_was_given_back_has_no_holder() {
     assert_eq!(world.vip().holder, None);
     let why = "d1: asks the voters for it; d2: has not said anything about it yet";
     assert_eq!(world.vip().why_unheld.as_deref(), Some(why));
-    assert_eq!(world.problems(), [format!("no node holds VIP group front: {why}")]);
+    assert_eq!(world.problems(), [format!("no node holds VIP group front: {why}: see `lvs-agent explain front`")]);
 }
 
 #[test]
@@ -228,7 +238,7 @@ fn a_member_that_says_more_than_there_is_room_for_is_a_problem() {
     let mut world = World::well();
     world.node("d2").is_overgrown = true;
     let [problem] = &world.problems()[..] else { panic!("{:?}", world.problems()) };
-    assert!(problem.starts_with("not all that node d2 finds is heard"), "{problem}");
+    assert!(problem.starts_with("node d2 finds more than other nodes have room to hear"), "{problem}");
 }
 
 #[test]
@@ -238,7 +248,7 @@ fn a_member_that_was_never_heard_is_a_problem() {
     let status = world.status();
     let node = status.nodes.iter().find(|node| node.name.as_str() == "w1").unwrap();
     assert_eq!((node.reachable, node.version.as_deref(), node.revision), (false, None, 0));
-    assert_eq!(status.problems, ["node w1 is not heard"]);
+    assert_eq!(status.problems, ["node w1 is not heard: check the machine, its agent and the network"]);
 }
 
 #[test]
@@ -247,7 +257,10 @@ fn real_servers_without_the_vip_are_told_with_what_is_in_the_way() {
     world.places("r2", Err("arp_ignore is read-only".to_owned()));
     let missing = |why: &str| vec![MissingVip { node: name("r2"), why: why.to_owned() }];
     assert_eq!((world.vip().in_place, world.vip().missing), (names(&["r1"]), missing("arp_ignore is read-only")));
-    assert_eq!(world.problems(), ["VIP group front is not in place on r2: arp_ignore is read-only"]);
+    assert_eq!(
+        world.problems(),
+        ["VIP group front is not in place on r2: arp_ignore is read-only: run `lvs-agent verify --node r2`"]
+    );
     world.node("r2").in_place.clear();
     assert_eq!(world.vip().missing, missing("its agent has not said anything about it yet"));
 }
@@ -276,7 +289,7 @@ fn the_loss_of_the_quorum_is_told_with_what_goes_on() {
     assert_eq!(
         status.problems,
         [
-            "no quorum: rules and verdicts are frozen, forwarding goes on; bring back a majority of the voters, or run `lvs-agent recover` on a director if they are gone for good"
+            "no quorum: rules and verdicts are frozen, forwarding goes on: bring back a majority of the voters, or run `lvs-agent recover` on a director if they are gone for good"
         ]
     );
 }
@@ -285,7 +298,12 @@ fn the_loss_of_the_quorum_is_told_with_what_goes_on() {
 fn what_reconciling_stumbles_over_is_a_problem() {
     let mut world = World::well();
     world.report.error = Some("ip_vs is not loaded".to_owned());
-    assert_eq!(world.problems(), ["ip_vs is not loaded"]);
+    let found = |world: &World| {
+        world.look(super::conditions::node::kernel_problem).map(|problem| (problem.to_string(), problem.severity()))
+    };
+    assert_eq!(found(&world), Some(("ip_vs is not loaded".to_owned(), Severity::Warning)));
+    world.report.error = None;
+    assert_eq!(found(&world), None);
 }
 
 #[test]
@@ -305,7 +323,10 @@ fn a_cluster_without_a_director_says_so() {
     world.state.nodes.retain(|_, node| !node.roles.has(Role::Director));
     assert_eq!(
         world.problems(),
-        ["no node holds VIP group front: no node has the role director", "no node has the role director"]
+        [
+            "no node has the role director: let a director join, or see `lvs-agent node rename-roles --help`",
+            "no node holds VIP group front: no node has the role director: see `lvs-agent explain front`"
+        ]
     );
 }
 
@@ -317,7 +338,11 @@ fn a_node_that_nobody_trusts_is_told_the_one_command() {
     assert!(problem.contains("`lvs-agent join SEED --token T` here: it keeps its data"), "{problem}");
     assert!(problem.contains("`lvs-agent leave --force`"), "{problem}");
     world.raft.refused = Some("n1 was removed".to_owned());
-    assert_eq!(world.problems(), ["n1 was removed"], "who is told that it was removed needs no guess");
+    assert_eq!(
+        world.problems(),
+        ["n1 was removed: `lvs-agent node list` on a director shows the members"],
+        "who is told that it was removed needs no guess"
+    );
 }
 
 #[test]
@@ -343,7 +368,11 @@ fn what_the_keeper_could_not_do_and_keys_that_nobody_has_are_problems() {
     world.posted = vec![Condition::local(&LocalProblem::RenewalFailed("no new certificate".to_owned()), &name("d1"), 0)];
     let (issuing, next) = (Fingerprint([1; 32]), Fingerprint([2; 32]));
     world.state.security.authorities.issuing = Some(issuing);
-    assert_eq!(world.problems(), ["no new certificate"], "nobody has said yet what it has");
+    assert_eq!(
+        world.problems(),
+        ["no new certificate: the agent retries; see `journalctl -u lvs-agent`"],
+        "nobody has said yet what it has"
+    );
     let says = |world: &mut World, signs: &[Fingerprint]| {
         let holds = &mut world.node("d1").facts.as_mut().unwrap().holds;
         holds.keys = [KeyId(1)].into();
@@ -352,9 +381,9 @@ fn what_the_keeper_could_not_do_and_keys_that_nobody_has_are_problems() {
     says(&mut world, &[issuing]);
     assert_eq!(world.problems().len(), 1);
     says(&mut world, &[]);
-    assert!(world.problems()[1].contains("run `lvs-agent ca rotate` on a director while certificates are valid"));
+    assert!(world.problems()[0].contains("run `lvs-agent ca rotate` on a director while certificates are valid"));
     world.state.security.authorities.upcoming = Some(next);
-    assert!(world.problems()[2].contains("which was to be the next: run `lvs-agent ca rotate`"));
+    assert!(world.problems()[1].contains("which was to be the next: run `lvs-agent ca rotate`"));
     says(&mut world, &[next]);
     assert_eq!(world.problems().len(), 1, "the rotation mends it");
 }

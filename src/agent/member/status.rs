@@ -6,7 +6,6 @@ use crate::{
     api::Status,
     clock::{BootClock, Clock, unix_ms},
     model::{Condition, ServiceName},
-    reconcile::ReconcileReport,
     status::{
         self, StatusInput,
         conditions::{self, node::LocalProblem, start_times},
@@ -71,8 +70,6 @@ impl Member {
         let events = events.into_iter().map(|(receiver, error)| LocalProblem::EventsUndelivered { receiver, error });
         let moves = moves.into_iter().map(|(receiver, error)| LocalProblem::MovesUndelivered { receiver, error });
         board.set("notify", events.chain(moves));
-        let ReconcileReport { error, unprogrammed, .. } = self.report();
-        let affects_held_vip = unprogrammed.keys().any(|vip| self.view().holds(&self.config.node, vip));
-        board.set("reconcile", error.map(|error| LocalProblem::KernelRefuses { error, affects_held_vip }));
+        board.set("reconcile", self.look(None, conditions::node::kernel_problem));
     }
 }

@@ -7,6 +7,7 @@ use crate::{
     model::{Condition, Problem, Severity, Subject},
 };
 use serde::{Deserialize, Serialize};
+use std::fmt;
 
 /// The severity of the worst condition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -58,9 +59,13 @@ impl Status {
     }
 }
 
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
 struct NoMember<'a>(&'a AdminError);
+
+impl fmt::Display for NoMember<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if matches!(self.0, AdminError::NotInCluster) { f.write_str("not in a cluster") } else { self.0.fmt(f) }
+    }
+}
 
 impl Problem for NoMember<'_> {
     fn code(&self) -> &'static str {
@@ -77,7 +82,7 @@ impl Problem for NoMember<'_> {
 
     fn fix(&self) -> String {
         match self.0 {
-            AdminError::NotInCluster => "run `lvs-agent init` or `lvs-agent join`",
+            AdminError::NotInCluster => "run `lvs-agent init`, or `lvs-agent join SEED --token TOKEN`",
             _ => "the agent retries; see `journalctl -u lvs-agent`",
         }
         .to_owned()

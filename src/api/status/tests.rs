@@ -6,7 +6,7 @@ fn the_field_names_are_the_documented_ones() {
     let keys = |value: &serde_json::Value| value.as_object().unwrap().keys().cloned().collect::<Vec<_>>().join(" ");
     assert_eq!(
         keys(&json),
-        "cluster counts foreign guard_version no_fence nodes not_started notes problems self services version vips"
+        "cluster conditions counts foreign guard_version health no_fence nodes not_started notes problems self services version vips"
     );
     assert_eq!(keys(&json["cluster"]), "id leader level quorum revision security term voters");
     assert_eq!(keys(&json["cluster"]["security"]), "authority barred key other_authorities other_keys rotating");

@@ -66,7 +66,7 @@ join, leave or fall silent, changes by other programs that were put back. Every 
 named on stderr.
 
 Each line has the time (UTC), the node on which it happened or was asked for, the kind, what it is about, and what happened. Kinds: server-down, server-up, \
-server-left-out, server-taken-in, server-maintained, service-short, service-restored, vip-taken, vip-released, vip-moved, drift-put-back, rules-applied, node-joined, node-changed, node-maintained, node-left, node-removed, node-silent, node-heard, leader-elected.
+server-left-out, server-taken-in, server-maintained, service-short, service-restored, vip-taken, vip-released, vip-moved, drift-put-back, rules-applied, node-joined, node-changed, node-maintained, node-left, node-removed, node-silent, node-heard, leader-elected, condition-raised, condition-cleared.
 
 The JSON field names are stable: fields are added, never renamed. To be told of events as they happen: [[notify]] in agent.toml.
 

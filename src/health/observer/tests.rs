@@ -21,7 +21,11 @@ fn assignment(interval: Duration) -> Assignment {
 }
 
 fn answer(grade: Grade, what: &str, took_ms: u64) -> ProbeResult {
-    ProbeResult { grade, what: what.into(), weight: None, took: Duration::from_millis(took_ms) }
+    let what = match what.strip_prefix("timeout after ").and_then(|rest| rest.split_once(" ms")) {
+        Some((ms, detail)) => Cause::Timeout { after_ms: ms.parse().unwrap(), detail: detail.to_owned() }.into(),
+        None => what.into(),
+    };
+    ProbeResult { grade, what, weight: None, took: Duration::from_millis(took_ms) }
 }
 
 /// An observer and the time, in milliseconds.
@@ -87,7 +91,9 @@ fn a_failure_that_came_late_tells_how_late() {
     let reason = |what, took_ms| answer(Grade::Failed, what, took_ms).reason();
     assert_eq!(reason("status 503", 99), "status 503");
     assert_eq!(reason("status 503", 812), "status 503 (after 812 ms)");
-    assert_eq!(reason("/ready: timeout after 500 ms in connect", 500), "/ready: timeout after 500 ms in connect");
+    let timeout = answer(Grade::Failed, "timeout after 500 ms in connect", 500);
+    let of_path = ProbeResult { what: timeout.what.clone().labelled("/ready"), ..timeout };
+    assert_eq!(of_path.reason(), "/ready: timeout after 500 ms in connect");
 }
 
 #[test]

@@ -226,3 +226,9 @@ pub(super) fn own_problems(sources: &StatusInput<'_>) -> Vec<LocalProblem> {
     });
     roles.into_iter().chain(raft.refused.clone().map(LocalProblem::Refused).or(untrusted)).collect()
 }
+
+/// The last failure to program this node's kernel.
+pub fn kernel_problem(sources: &StatusInput<'_>) -> Option<LocalProblem> {
+    let affects_held_vip = sources.report.unprogrammed.keys().any(|vip| sources.view.holds(sources.me, vip));
+    sources.report.error.clone().map(|error| LocalProblem::KernelRefuses { error, affects_held_vip })
+}

@@ -57,7 +57,7 @@ impl Problem for Note {
             }
             Self::NodesInMaintenance(_) => "`lvs-agent maintenance off NODE` ends it".to_owned(),
             Self::ServersOutOfService { .. } => "`lvs-agent enable SERVER` ends it".to_owned(),
-            Self::VipNotOnPreferred { group, .. } => format!("`lvs-agent switchover {group}` moves it"),
+            Self::VipNotOnPreferred { group, .. } => format!("see `lvs-agent explain {group}`"),
             Self::UpgradeUnfinished(_) => "`lvs-agent upgrade finish` enables its features, and rules out a downgrade".to_owned(),
         }
     }

@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     api::status::Health,
-    model::{Floor, Scope, Severity, Weight},
+    model::{Floor, Scope, Weight},
     reconcile::OutReason,
 };
 

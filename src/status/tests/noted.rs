@@ -22,7 +22,7 @@ fn certificates_that_end_sooner_than_their_check_allows_are_a_problem() {
     };
     said(&mut world, "d1", 12);
     said(&mut world, "d2", 12);
-    assert_eq!(world.problems(), ["service http: the certificate of r1 ends in 12 days"]);
+    assert_eq!(world.problems(), ["service http: the certificate of r1 ends in 12 days: renew it"]);
     service(&mut world.state.rules).check.as_mut().unwrap().port = Some(8443);
     assert_eq!(world.problems(), [""; 0], "that was another port's");
 }

@@ -15,8 +15,9 @@ fn misplaced() -> World {
 }
 
 fn note(world: &World) -> String {
-    let notes = world.status().notes;
-    let found = notes.iter().find_map(|note| note.strip_prefix("VIP group front is on d1, which it prefers less than d2 ("));
+    let notes = world.status().conditions;
+    let found =
+        notes.iter().find_map(|note| note.message.strip_prefix("VIP group front is on d1, which it prefers less than d2 ("));
     found.unwrap_or_else(|| panic!("{notes:?}")).trim_end_matches(')').to_owned()
 }
 
@@ -96,7 +97,7 @@ fn directors_are_named_up_to_the_one_that_is_to_have_the_group() {
     let said = format!(
         "VIP group front is on d1, which it prefers less than d9 {none}, r1 {none}, d2 (could take it: `lvs-agent switchover front --to d2`)"
     );
-    let notes = world.status().notes;
+    let notes: Vec<String> = world.status().conditions.into_iter().map(|note| note.message).collect();
     assert!(notes.contains(&said), "{notes:?}");
 }
 

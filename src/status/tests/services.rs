@@ -133,12 +133,12 @@ fn nodes_that_do_not_forward_say_that_directors_keep_a_server_in_by_the_floor() 
     let told = ["r1", "r2"].map(|server| world.server(server)).map(|server| (server.state, server.why));
     let kept = format!("2 of 3; kept in, or too few servers of this pool would remain (`floor`){chosen}");
     assert_eq!(told, [(Pool::In, kept), (Pool::Out, format!("2 of 3{chosen}"))]);
-    assert_eq!(world.problems(), [""; 0]);
+    assert_eq!(world.status().conditions[0].message, "service http has no healthy server; `floor` keeps a dead one in");
 }
 
 #[test]
 fn a_service_without_a_server_in_its_pool_is_a_problem() {
-    let empty = ["service http has no server in its pool"];
+    let empty = ["service http has no healthy server, and no server in its pool: see `lvs-agent status --service http`"];
     let mut world = World::well();
     service(&mut world.state.rules).when_down.floor = Some(Floor::Servers(0));
     world.judges("r1", Verdict::Down);
@@ -175,7 +175,11 @@ fn of_a_large_cluster_services_with_a_server_that_is_out_are_listed_and_any_that
     let status = world.status();
     assert_eq!((status.services.len(), status.counts.servers_in), (5000, 0));
     assert!(status.problems.len() < 30, "{} problems", status.problems.len());
-    assert!(status.problems.contains(&"4982 more services have no server in their pools".to_owned()), "{:?}", status.problems);
+    assert!(
+        status.problems.contains(&"4982 more services have no healthy server: see `lvs-agent status`".to_owned()),
+        "{:?}",
+        status.problems
+    );
 }
 
 #[test]

@@ -11,7 +11,10 @@ fn what_keeps_directors_from_a_vip_is_told_with_their_names() {
         world.node(node).holding.insert(name("front"), Holding::NotHeld);
         world.node(node).obstacles.insert(name("front"), "no interface eth9".to_owned());
     }
-    assert_eq!(world.problems(), ["no node holds VIP group front: d1: no interface eth9; d2: no interface eth9"]);
+    assert_eq!(
+        world.problems(),
+        ["no node holds VIP group front: d1: no interface eth9; d2: no interface eth9: see `lvs-agent explain front`"]
+    );
     world.node("d2").live = false;
     assert_eq!(world.vip().why_unheld.as_deref(), Some("d1: no interface eth9; d2: not heard"));
 }
@@ -32,7 +35,7 @@ fn a_kernel_module_that_a_director_cannot_load_is_a_problem_before_it_holds_the_
     let network = NodeNetwork { interfaces: ["eth0".to_owned()].into(), ..NodeNetwork::default() };
     world.node("d2").network = Some(NodeNetwork { missing_modules: ["ip_vs_wlc".to_owned()].into(), ..network });
     let problems = world.problems();
-    let told = "service http: it needs the kernel module ip_vs_wlc, which d2 cannot load; install the package";
+    let told = "service http: it needs the kernel module ip_vs_wlc, which d2 cannot load: install the package";
     assert!(matches!(&problems[..], [one] if one.starts_with(told)), "{problems:?}");
 }
 

@@ -54,7 +54,7 @@ fn colours_change_no_text() {
 fn a_node_outside_a_cluster_is_told_what_to_do() {
     let text = status(&Status::outside("d9".parse().unwrap()), true, PLAIN);
     let expected = format!(
-        "no cluster, as d9 knows it, lvs-agent {}\n\nPROBLEMS\n  not in a cluster: run `lvs-agent init`, or `lvs-agent join SEED --token TOKEN`\n",
+        "UNKNOWN: not in a cluster\nno cluster, as d9 knows it, lvs-agent {}\n\nPROBLEMS\n  warning: not in a cluster: run `lvs-agent init`, or `lvs-agent join SEED --token TOKEN`\n",
         crate::base::build::version()
     );
     assert_eq!(text, expected);
@@ -65,7 +65,7 @@ fn a_node_whose_member_cannot_start_is_not_taken_for_one_without_a_cluster() {
     let why = crate::api::AdminError::NotStarted("set `node = \"d1\"` in agent.toml".to_owned());
     let text = status(&Status::without_member("d9".parse().unwrap(), &why), true, PLAIN);
     let expected = format!(
-        "NOT STARTED, as d9 knows it, lvs-agent {}\n\nPROBLEMS\n  this node has not started: set `node = \"d1\"` in agent.toml\n",
+        "UNKNOWN: this node has not started: set `node = \"d1\"` in agent.toml\nNOT STARTED, as d9 knows it, lvs-agent {}\n\nPROBLEMS\n  critical: this node has not started: set `node = \"d1\"` in agent.toml: the agent retries; see\n    `journalctl -u lvs-agent`\n",
         crate::base::build::version()
     );
     assert_eq!(text, expected);
