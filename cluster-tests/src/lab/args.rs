@@ -283,6 +283,24 @@ pub enum ProbeKind {
         #[arg(long, value_name = "IP,…", value_delimiter = ',', requires = "connections")]
         from: Vec<IpAddr>,
     },
+    /// Empty UDP datagrams of many flows, from addresses in 10.1.0.0/16, to several targets in turn
+    ///
+    /// Prints one line for each round, with each target's median time per datagram: ns=N,N,…
+    Flows {
+        #[arg(required = true, value_name = "IP:PORT")]
+        targets: Vec<std::net::SocketAddrV4>,
+        /// Flows to each target; each sends one datagram before the first round
+        #[arg(long, value_parser = clap::value_parser!(u32).range(1..=6_000_000))]
+        flows: u32,
+        /// Timed rounds
+        #[arg(long)]
+        rounds: u32,
+        /// Batches of 250 datagrams to each target in a round
+        #[arg(long, default_value_t = 100)]
+        batches: u32,
+    },
+    /// Print the generation of this host's nftables ruleset, which each transaction raises by one
+    Generation,
 }
 
 #[derive(clap::Args)]
@@ -331,6 +349,8 @@ pub struct HostRun {
     pub share: Vec<PathBuf>,
     #[arg(long, default_value_t = 1024)]
     pub memory_mb: u32,
+    #[arg(long)]
+    pub kernel_arg: Vec<String>,
     #[arg(long, default_value_t = REAL_SERVERS_DEFAULT, value_parser = clap::value_parser!(u8).range(1..=i64::from(REAL_SERVERS_MAX)))]
     pub real_servers: u8,
     #[arg(long, default_value_t = 0)]

@@ -65,6 +65,10 @@ fn carry_out(verb: Verb) -> Result<i32> {
         Verb::Probe(ProbeKind::Tcp { target, plan, connections: Some(connections), from }) => {
             report::line(probe::crowd::run(target, connections, &from, &plan.into())?)
         }
+        Verb::Probe(ProbeKind::Flows { targets, flows, rounds, batches }) => {
+            report::line(probe::flows::run(&targets, flows, rounds, batches)?)
+        }
+        Verb::Probe(ProbeKind::Generation) => report::line(probe::generation::run()?.to_string()),
         Verb::Attack(attack) => attack::args::carry_out(attack)?,
         Verb::HostRun(order) => return host_run(order),
         Verb::Keeper { folder, kernel, memory_mb } => {
@@ -175,6 +179,7 @@ fn host_run(order: HostRun) -> Result<i32> {
         real_servers: order.real_servers,
         zones: order.zones,
         guest: kernel.is_some(),
+        kernel_args: order.kernel_arg,
     };
     supervise::run(&supervise::Plan {
         kernel,

@@ -39,6 +39,8 @@ pub struct Job {
     pub zones: u8,
     /// True inside a guest kernel, false where the host itself has IPVS.
     pub guest: bool,
+    /// Additions to the guest kernel's command line.
+    pub kernel_args: Vec<String>,
 }
 
 impl Job {

@@ -270,6 +270,7 @@ pub fn keep(folder: &Path, kernel: Option<&Path>, memory_mb: u32) -> Result<i32>
     command
         .args(["root=/dev/root", "rootfstype=hostfs", "rootflags=/", "ro", "quiet", "loglevel=3", "panic=-1"])
         .args(["con=null", "con0=null,fd:1", "console=tty0"])
+        .args(&order.kernel_args)
         .arg(format!("mem={memory_mb}M"))
         .arg(format!("uml_dir={}", folder.display()))
         .arg(format!("con2=null,fd:{STDERR_FD}"))

@@ -2,6 +2,8 @@
 
 pub mod crowd;
 pub mod early;
+pub mod flows;
+pub mod generation;
 pub mod http;
 pub mod outage;
 pub mod target;
