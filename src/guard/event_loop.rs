@@ -271,7 +271,7 @@ impl EventLoop {
             Done::Listed(listed) => self.watch.is_listed(listed.clone(), BootClock.now()),
             Done::Stray(stray, result) => self.taken_off(stray, result.clone()),
             Done::PutBack(drift) => self.tell_drift(drift.clone()),
-            Done::Effect { .. } | Done::Fence(_) | Done::Closed(_) | Done::Died(_) => {}
+            Done::Effect { .. } | Done::Fence(_) | Done::FenceFallback(_) | Done::Closed(_) | Done::Died(_) => {}
         }
         if let Some(event) = self.executor.take(done)? {
             self.lease_event(event);

@@ -19,6 +19,7 @@ use super::{
     kernel_queue::KernelQueue,
     leases::LeaseEvent,
     placement::Placement,
+    problem::GuardProblem,
     strays::Stray,
 };
 use crate::{
@@ -79,6 +80,8 @@ pub(super) struct Executor {
     opened: BTreeMap<IpAddr, u64>,
     /// See [`Executor::has_no_fence`].
     no_fence: Option<String>,
+    /// Set while the fence is renewed by transactions.
+    pub(super) fence_fallback: Option<GuardProblem>,
     /// Lease messages come in here too.
     pub(super) socket: LeaseSocket,
     /// What waits for [`Executor::settle`].
@@ -112,6 +115,7 @@ impl Executor {
             void: 0,
             opened: BTreeMap::new(),
             no_fence: None,
+            fence_fallback: None,
             socket,
             outbox: Outbox::default(),
             announcer: Announcer::default(),
@@ -247,6 +251,10 @@ impl Executor {
                 self.no_fence = trouble;
                 Ok(self.no_fence.is_some().then_some(LeaseEvent::Unfenced))
             }
+            Done::FenceFallback(cause) => {
+                self.fence_fallback = cause.map(|error| GuardProblem::FenceFallback { error });
+                Ok(None)
+            }
             Done::Closed(group) => Ok(Some(LeaseEvent::Closed(group))),
             Done::Listed(_) | Done::PutBack(_) => Ok(None),
             Done::Died(thread) => Err(GuardError::Thread(thread)),
@@ -263,7 +271,7 @@ impl Executor {
         self.no_fence.clone()
     }
 
-    /// Sends what waits, and has the kernel told in one transaction until when leases have been extended, and which VIPs are off.
+    /// Sends what waits, and has the kernel told until when leases have been extended, and which VIPs are off.
     pub(super) fn settle(&mut self) {
         self.outbox.send(&self.socket);
         self.fence.settle();

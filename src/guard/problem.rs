@@ -1,4 +1,4 @@
-//! The problems that the guard finds with this node's interfaces, clock and VRRP.
+//! The problems that the guard finds with this node's interfaces, clock, fence and VRRP.
 
 use crate::model::{NodeId, Problem, Severity, Subject, VipName};
 use serde::{Deserialize, Serialize};
@@ -34,6 +34,8 @@ pub enum GuardProblem {
     VrrpMismatch { group: VipName, interface: String, vrid: u8, router: IpAddr, mismatch: String, remedy: String },
     #[error("{interface} also has VRRP id {vrid}, of {router}")]
     VrrpOtherId { interface: String, vrid: u8, router: IpAddr },
+    #[error("the fence is renewed by nftables transactions, so nft and iptables cannot list a large ruleset: {error}")]
+    FenceFallback { error: String },
 }
 
 impl Problem for GuardProblem {
@@ -45,6 +47,7 @@ impl Problem for GuardProblem {
             Self::VrrpUnsent { .. } => "vrrp_send_failed",
             Self::VrrpMismatch { .. } => "vrrp_mismatch",
             Self::VrrpOtherId { .. } => "vrrp_other_router",
+            Self::FenceFallback { .. } => "fence_fallback",
         }
     }
 
@@ -65,7 +68,9 @@ impl Problem for GuardProblem {
             | Self::StrayStuck { group, .. }
             | Self::VrrpUnsent { group, .. }
             | Self::VrrpMismatch { group, .. } => Subject::Vip(group.clone()),
-            Self::OwnClock { .. } | Self::PeerClock { .. } | Self::VrrpOtherId { .. } => Subject::ThisNode,
+            Self::OwnClock { .. } | Self::PeerClock { .. } | Self::VrrpOtherId { .. } | Self::FenceFallback { .. } => {
+                Subject::ThisNode
+            }
         }
     }
 
@@ -81,6 +86,7 @@ impl Problem for GuardProblem {
             Self::VrrpUnsent { .. } => "let IP protocol 112 out through its firewall".to_owned(),
             Self::VrrpMismatch { remedy, .. } => remedy.clone(),
             Self::VrrpOtherId { vrid, .. } => format!("do not give a VIP group the id {vrid}, unless it is to join that router"),
+            Self::FenceFallback { .. } => "bring lo up, and remove any tc filter that drops or delays its packets".to_owned(),
         }
     }
 }

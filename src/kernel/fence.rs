@@ -181,6 +181,11 @@ impl Openings {
         }
     }
 
+    /// Whether no VIP may be on an interface.
+    pub fn is_empty(&self) -> bool {
+        self.wanted.openings.is_empty()
+    }
+
     /// The desired tables and rules.
     pub fn layout(&self) -> Layout {
         self.wanted.layout
@@ -231,7 +236,7 @@ impl Openings {
     pub fn needs_renewal(&self) -> bool {
         let Deadlines { lease, armed } = self.deadlines;
         let is_current = |last: Deadlines| (last.lease..last.lease + TICK).contains(&lease) && armed <= last.armed;
-        !self.wanted.openings.is_empty() && !self.renewed.is_some_and(is_current)
+        !self.is_empty() && !self.renewed.is_some_and(is_current)
     }
 
     /// A renewal that began at `begun` has reached the kernel.

@@ -81,7 +81,8 @@ impl EventLoop {
         let clocks = self.clocks.as_ref().map(Clocks::problems).unwrap_or_default();
         let routers = self.leases.iter().flat_map(|leases| leases.unsent().chain(leases.strangers()));
         let notes = self.other_routers.notes(BootClock.now());
-        let remarks: Vec<_> = clocks.into_iter().chain(self.watch.sightings.problems()).chain(routers).chain(notes).collect();
+        let machine = self.watch.sightings.problems().into_iter().chain(self.executor.fence_fallback.clone());
+        let remarks: Vec<_> = clocks.into_iter().chain(machine).chain(routers).chain(notes).collect();
         if self.greeted && self.watch.told.as_ref() != Some(&remarks) {
             self.watch.told = Some(remarks.clone());
             self.tell(ToWorker::Remarks(remarks));

@@ -57,7 +57,7 @@ pub struct FenceThread {
     inbox: Mailbox<Inbox>,
     /// What waits for [`FenceThread::settle`].
     orders: Orders,
-    /// Some of that is worth a transaction.
+    /// Some of that cannot wait for the next renewal.
     is_due: bool,
     change: u64,
 }
@@ -106,7 +106,7 @@ impl FenceThread {
         self.is_due = true;
     }
 
-    /// Has the thread tell the kernel what has changed, in one transaction.
+    /// Has the thread tell the kernel what has changed.
     pub fn settle(&mut self) {
         if take(&mut self.is_due) {
             self.change += 1;
@@ -169,7 +169,7 @@ impl Orders {
 /// What the thread does.
 fn keep(inbox: &Mailbox<Inbox>, answers: &Answers, addresses: &Mailbox<KernelQueue<Request>>) {
     let mut fence = Fence::default();
-    let mut told = None;
+    let (mut told, mut fallback) = (None, None);
     loop {
         let Inbox { orders, change, end } = inbox.wait(|Inbox { orders, change, end }| {
             (orders.is_some() || end.is_some()).then(|| Inbox { orders: orders.take(), change: *change, end: end.take() })
@@ -182,6 +182,10 @@ fn keep(inbox: &Mailbox<Inbox>, answers: &Answers, addresses: &Mailbox<KernelQue
         if fence.trouble() != told.as_deref() {
             told = fence.trouble().map(str::to_owned);
             answers.give(Done::Fence(told.clone()));
+        }
+        if fence.fallback() != fallback.as_deref() {
+            fallback = fence.fallback().map(str::to_owned);
+            answers.give(Done::FenceFallback(fallback.clone()));
         }
         if told.is_none() {
             handed_over.into_iter().for_each(|group| answers.give(Done::Closed(group)));

@@ -37,6 +37,8 @@ pub enum Done {
     Listed(Result<Vec<Change>, String>),
     /// Why the kernel does not stop VIPs at the end of their leases; `None`: it does.
     Fence(Option<String>),
+    /// Why the fence is renewed by nftables transactions; `None`: it is not.
+    FenceFallback(Option<String>),
     /// The kernel keeps this node from answering for the addresses of this group.
     Closed(VipName),
     /// This thread has ended, which it must not.

@@ -77,7 +77,7 @@ impl Fence {
 
     /// Why renewals are nftables transactions instead of packets, in one line.
     pub fn fallback(&self) -> Option<&str> {
-        self.fallback.as_ref().map(|fallback| fallback.why.as_str())
+        self.fallback.as_ref().filter(|_| !self.openings.is_empty()).map(|fallback| fallback.why.as_str())
     }
 
     /// Brings the kernel up to date, and rebuilds missing tables. A failure is logged, and leaves

@@ -19,9 +19,9 @@ pub const MARK: u32 = 0x6c76_0000;
 /// `LOOPBACK_IFINDEX`, the same in every network namespace.
 pub const LOOPBACK_INDEX: u32 = 1;
 /// `NFT_PAYLOAD_NETWORK_HEADER`
-pub const NETWORK_HEADER: u32 = 1;
+const NETWORK_HEADER: u32 = 1;
 /// `NFT_PAYLOAD_TRANSPORT_HEADER`
-pub const TRANSPORT_HEADER: u32 = 2;
+const TRANSPORT_HEADER: u32 = 2;
 
 /// Ethernet and IPv4 (RFC 826), and the experimental operation 24 (RFC 5494), which hosts ignore.
 const ARP_HEADER: [u8; 8] = [0, 1, 8, 0, 6, 4, 0, 24];
@@ -55,19 +55,20 @@ pub struct Table {
     pub vip: Field,
 }
 
-const fn table(name: &'static str, protocol: Protocol, stops: Stops, header: u32, offset: u32) -> Table {
+const fn table(name: &'static str, protocol: Protocol, stops: Stops, offset: u32) -> Table {
     let (length, kind) = if matches!(protocol, Protocol::Ipv6) { (16, 8) } else { (4, 7) };
-    Table { name, protocol, stops, vip: Field { header, offset, length, kind } }
+    Table { name, protocol, stops, vip: Field { header: NETWORK_HEADER, offset, length, kind } }
 }
 
 /// Matches the sender's protocol address (RFC 826).
-const ARP: Table = table("lvs-agent", Protocol::Arp, Stops::Claims, NETWORK_HEADER, 14);
+const ARP: Table = table("lvs-agent", Protocol::Arp, Stops::Claims, 14);
 /// Matches the destination address (RFC 791).
-const IP: Table = table("lvs-agent", Protocol::Ipv4, Stops::Packets, NETWORK_HEADER, 16);
-/// Matches the target address of a neighbour advertisement (RFC 4861 §4.4).
-pub const ND: Table = table("lvs-agent-nd", Protocol::Ipv6, Stops::Claims, TRANSPORT_HEADER, 8);
+const IP: Table = table("lvs-agent", Protocol::Ipv4, Stops::Packets, 16);
+/// Matches the source address (RFC 8200). Linux advertises an address of its own from that address
+/// (`ndisc_send_na`); a rule on the target field would be listed in a form that nft 1.0.6 rejects.
+pub const ND: Table = table("lvs-agent-nd", Protocol::Ipv6, Stops::Claims, 8);
 /// Matches the destination address (RFC 8200).
-const IP6: Table = table("lvs-agent", Protocol::Ipv6, Stops::Packets, NETWORK_HEADER, 24);
+const IP6: Table = table("lvs-agent", Protocol::Ipv6, Stops::Packets, 24);
 
 /// The tables, in the order of their renewal. A missing IP table shows at once, so it is first.
 pub const fn tables(families: Families) -> &'static [Table] {

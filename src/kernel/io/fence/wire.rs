@@ -31,8 +31,7 @@
 //! advertisements for the VIP, and solicitations from it (RFC 4861 §7.2.3).
 
 use super::tables::{
-    ARMED, CLOSED, Field, GUARDED, LOOPBACK_INDEX, MARK, ND, NETWORK_HEADER, Protocol, RENEWED, TICKETS, Table, tables,
-    timeout_bytes,
+    ARMED, CLOSED, Field, GUARDED, LOOPBACK_INDEX, MARK, ND, Protocol, RENEWED, TICKETS, Table, tables, timeout_bytes,
 };
 use crate::{
     clock::BootInstant,
@@ -80,8 +79,6 @@ const ICMPV6: u8 = 58; // IPPROTO_ICMPV6
 /// Its types. RFC 4861 §4.3, §4.4.
 const SOLICITATION: u8 = 135;
 const ADVERTISEMENT: u8 = 136;
-/// RFC 8200 §3: the source address.
-const IPV6_SOURCE: u32 = 8;
 
 /// The end of the lease, as seen at `now`.
 #[derive(Clone, Copy, Debug)]
@@ -197,15 +194,17 @@ impl Writer<'_> {
             self.message(NEW_SET, NLM_F_CREATE, &new_set(table, set, DYNAMIC_SET_FLAGS, key).nest(9, &size));
         }
         if table == ND {
-            self.fence_rules(&icmp(REGISTER, ICMPV6, ADVERTISEMENT), vip);
-            self.fence_rules(&icmp(REGISTER, ICMPV6, SOLICITATION), Field { header: NETWORK_HEADER, offset: IPV6_SOURCE, ..vip });
+            for kind in [ADVERTISEMENT, SOLICITATION] {
+                self.fence_rules(&icmp(REGISTER, ICMPV6, kind));
+            }
         } else {
-            self.fence_rules(&[], vip);
+            self.fence_rules(&[]);
         }
     }
 
     /// While the lease runs, a packet leaves each rule at its first lookup.
-    fn fence_rules(&mut self, selector: &[Attributes], vip: Field) {
+    fn fence_rules(&mut self, selector: &[Attributes]) {
+        let vip = self.table.vip;
         let drop_if_armed = [meta(META_PROTOCOL), is_in(ARMED), verdict(DROP)];
         let expired = [meta(META_PROTOCOL), is_not_in(RENEWED), field(vip), is_in(GUARDED)];
         self.rule(FENCE, &[selector, &expired, &drop_if_armed]);

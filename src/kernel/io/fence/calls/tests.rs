@@ -7,7 +7,7 @@ use crate::kernel::{
         fence::tables::{Protocol, tables},
         nft::batch::NEW_CHAIN,
         packet::arp_socket,
-        tests::lab::{lab, run, say},
+        tests::lab::{lab, run},
     },
 };
 use socket2::{Domain, Type};
@@ -221,11 +221,10 @@ fn many_vips_share_one_renewal() {
     (0..4096)
         .for_each(|number| fence.open(Ipv4Addr::from_bits(0xc633_0000 + number).into(), until, guarded_until, Packets::Stop));
     renew(&mut fence, 2000);
-    let (before, begun) = (generation(), crate::clock::thread_cpu_us());
+    let before = generation();
     for _ in 0..200 {
         sleep_until(after(10));
         renew(&mut fence, 300);
     }
-    say(&format!("fence_renewal_cpu_us {}", (crate::clock::thread_cpu_us() - begun) / 200));
     assert_eq!((generation(), fence.fallback(), answers_arp()), (before, None, true));
 }
