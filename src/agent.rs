@@ -37,6 +37,7 @@ mod security;
 mod standing;
 mod start;
 mod switchover_task;
+mod table_load_task;
 mod verdict_task;
 mod waiting;
 mod wires;

@@ -12,7 +12,7 @@ use super::{
     relocation_task::Relocation,
     replica_task::ReplicaWatch,
     running::{ReconcileTask, Running},
-    verdict_task,
+    table_load_task, verdict_task,
     wires::Wires,
 };
 use crate::{
@@ -235,6 +235,7 @@ impl Parts {
         let (config, raft) = (&self.config, self.cluster.raft());
         let (me, state, view) = (config.node.clone(), raft.state(), wires.view.1.clone());
         let neighbours = NeighbourInputs { me, state, view, guard: self.guard.clone() };
+        table_load_task::start(&self.tasks, wires.conditions.clone(), &self.shutdown);
         let sources = Sources {
             state: raft.state(),
             raft: raft.view(),

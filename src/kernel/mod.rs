@@ -17,6 +17,7 @@ pub(crate) mod state;
 mod step;
 mod sync_daemon;
 pub(crate) mod sync_message;
+pub mod table_size;
 mod vip_way;
 
 pub use data_plane::{DataPlane, DataPlaneError, IpvsUse, QuickLook, StepError, StepFailure};

@@ -3,6 +3,7 @@
 mod file;
 mod modules;
 mod service;
+mod table_size;
 
 use super::{only_here, print_json};
 use crate::{
@@ -76,6 +77,9 @@ pub(super) async fn run(args: &Args, how: &ConfigureArgs) -> Result<Exit, Comman
     if !how.no_service {
         let client = Client::new(args.socket.clone().unwrap_or(config.socket));
         let unit_reads_it = path == Path::new(DEFAULT_FILE);
+        if unit_reads_it && how.roles.has(Role::Director) {
+            done.warnings.extend(table_size::configure());
+        }
         if unit_reads_it && service::is_systemds() {
             done.warnings.extend(modules::load(&how.roles));
         }

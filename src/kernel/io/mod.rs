@@ -19,6 +19,7 @@ mod reply_routes;
 pub mod secondaries;
 mod settings;
 mod sync_binding;
+pub mod table_size;
 #[cfg(test)]
 pub(crate) mod tests;
 mod tunnels;

@@ -10,7 +10,7 @@ use crate::{
     base::errors::with_sources,
     kernel::{
         DataPlaneError, Dest, DestKey, IpvsService, IpvsStep, IpvsUse, ServiceKey, ServiceOptions, StepError, StepFailure,
-        hash_order::depends_on_order,
+        hash_order::depends_on_order, io::table_size,
     },
     model::network::MODULE_PACKAGES,
 };
@@ -306,7 +306,8 @@ async fn modprobe(module: &str) -> String {
     let Some(path) = MODPROBE_CANDIDATES.into_iter().find(|path| Path::new(path).exists()) else {
         return format!("none of {} exists", MODPROBE_CANDIDATES.join(", "));
     };
-    let run = Command::new(path).arg(module).stdin(Stdio::null()).kill_on_drop(true).output();
+    let size = if module == IP_VS { table_size::modprobe_argument() } else { None };
+    let run = Command::new(path).arg(module).args(size).stdin(Stdio::null()).kill_on_drop(true).output();
     match timeout(MODPROBE_DEADLINE, run).await {
         Err(_) => format!("{path} took longer than {MODPROBE_DEADLINE:?}"),
         Ok(Err(error)) => format!("{path}: {error}"),
