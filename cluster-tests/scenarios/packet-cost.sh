@@ -9,7 +9,8 @@ STOCK=10.0.0.200 TWIN=10.0.0.201 SERVER=$(address r3)
 ROUNDS=9
 BITS=$(cat /sys/module/ip_vs/parameters/conn_tab_bits)
 # The size is a boot parameter. Since Linux 7.1 each host has a table of its own, which conn_lfactor holds at the stock size. Before, all hosts share
-# one: there the stock figure for 400,000 connections comes from a second run with --kernel-arg ip_vs.conn_tab_bits=12.
+# one: there the stock figure for 400,000 connections comes from a second run with --kernel-arg ip_vs.conn_tab_bits=12. In that run the agent's entries lie
+# behind the stock director's in each bucket, so its figure means nothing.
 OWN_TABLES=$([ -e /proc/sys/net/ipv4/vs/conn_lfactor ] && [ "$BITS" -gt 12 ] && echo yes)
 
 rules() { # dr|nat
