@@ -2,6 +2,7 @@
 //!
 //! Every output is a pure function of the inputs (see `derive`), made anew when one that it rests on changes, and sent only when it differs.
 
+mod director_links;
 mod fit;
 mod heard_task;
 mod interfaces;
@@ -261,6 +262,7 @@ impl FanOut {
             in_grace: self.path_grace.servers(),
             sync_interface: projections::sync_interface(&state, &self.config),
             below_virtual_macs: below_virtual_macs(&state, &self.config),
+            directors: director_links::director_links(&roles, &state, &view),
         };
         send_news(&self.sinks.reconcile, inputs);
         let groups = match &former {

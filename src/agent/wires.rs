@@ -103,6 +103,7 @@ impl Wires {
             in_grace: BTreeSet::new(),
             sync_interface: None,
             below_virtual_macs: BTreeSet::new(),
+            directors: BTreeMap::new(),
         };
         Self {
             view: watch::channel(Arc::default()),

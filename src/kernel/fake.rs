@@ -258,6 +258,12 @@ fn perform(kernel: &mut KernelState, step: &Step) -> Result<(), i32> {
         Step::Route(RouteStep::Remove(route)) => {
             kernel.reply_routes.remove(route);
         }
+        Step::Route(RouteStep::SetFilter(family, filter)) => {
+            kernel.return_path.filters.insert(*family, filter.clone());
+        }
+        Step::Route(RouteStep::RemoveFilter(family)) => {
+            kernel.return_path.filters.remove(family);
+        }
         Step::Address(AddressStep::Add(address)) => {
             kernel.lo_addresses.insert(*address);
         }

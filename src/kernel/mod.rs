@@ -23,7 +23,10 @@ mod vip_way;
 pub use data_plane::{DataPlane, DataPlaneError, IpvsUse, QuickLook, StepError, StepFailure};
 pub use fake::FakeDataPlane;
 pub use family::Family;
-pub use route::ReplyRoute;
+pub use route::{
+    Endpoint, FilterLimit, FilteredDirector, FilteredService, OtherSenders, ReplyFilter, ReplyMark, ReplyRoute, ReturnPathState,
+    Selector,
+};
 pub use state::{Dest, DestKey, Forward, IpvsService, KernelState, ServiceKey, ServiceOptions};
 pub use step::{AddressStep, IpvsStep, RouteStep, SettingStep, Step};
 pub use sync_daemon::{OUTDATED, STOPPED, SyncDaemon};

@@ -1,6 +1,10 @@
 //! What the kernel has, in its own terms: any IPVS service, also one that this agent would never make.
 
-use super::{family::Family, route::ReplyRoute, settings::Setting};
+use super::{
+    family::Family,
+    route::{ReplyRoute, ReturnPathState},
+    settings::Setting,
+};
 use crate::base::shared::Shared;
 use crate::model::{
     ForwardMethod, Persistence, PersistenceEngine, Protocol, Scheduler, SchedulerFlags, Thresholds, Tunnel, TunnelChecksum,
@@ -339,6 +343,8 @@ pub struct KernelState {
     pub networks: BTreeMap<(IpAddr, u8), String>,
     /// The routes that the agent has set for answers of real servers.
     pub reply_routes: BTreeSet<ReplyRoute>,
+    /// The filters that mark responses for those routes, and the facts that they depend on.
+    pub return_path: ReturnPathState,
     /// The settings that the agent may hold, by name (see [`Setting`]), as far as this kernel has them.
     pub settings: BTreeMap<String, String>,
     /// What they were before the agent changed them.

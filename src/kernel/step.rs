@@ -1,11 +1,12 @@
 //! One change of the kernel, as a plan lists it and a log shows it.
 
 use super::{
-    route::ReplyRoute,
+    family::Family,
+    route::{ReplyFilter, ReplyRoute},
     settings,
     state::{Dest, DestKey, IpvsService, ServiceKey, ServiceOptions},
 };
-use std::{collections::BTreeMap, fmt, net::IpAddr};
+use std::{collections::BTreeMap, fmt, net::IpAddr, sync::Arc};
 
 /// One change. There is none that flushes: whatever is not named stays as it is.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -47,13 +48,17 @@ pub enum AddressStep {
     Add(IpAddr),
 }
 
-/// One change of a route for answers.
+/// One change of a NAT server's return path.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum RouteStep {
-    /// Answers take the way that they would without the agent.
+    /// Removes a route. It stays if an earlier step failed to install its replacement.
     Remove(ReplyRoute),
-    /// Answers go to the gateway.
+    /// Adds a route.
     Add(ReplyRoute),
+    /// Installs or replaces the filter that marks responses.
+    SetFilter(Family, Arc<ReplyFilter>),
+    /// Removes that filter.
+    RemoveFilter(Family),
 }
 
 /// One change of a setting that the agent holds as long as it needs it.
@@ -85,6 +90,9 @@ impl Step {
         match (self, failed) {
             (Step::Setting(SettingStep::Restore(name)), Step::Address(AddressStep::Remove(_)))
             | (Step::Address(AddressStep::Add(_)), Step::Setting(SettingStep::Set(name, _))) => settings::silences(name),
+            (Step::Route(RouteStep::Remove(route)), Step::Route(RouteStep::SetFilter(family, _))) => {
+                Family::of(&route.gateway) == *family
+            }
             _ => false,
         }
     }
@@ -172,6 +180,10 @@ impl fmt::Display for RouteStep {
         match self {
             RouteStep::Remove(route) => write!(f, "stop sending {route}"),
             RouteStep::Add(route) => write!(f, "send {route}"),
+            RouteStep::SetFilter(Family::V4, _) => f.write_str("mark IPv4 responses of NAT services"),
+            RouteStep::SetFilter(Family::V6, _) => f.write_str("mark IPv6 responses of NAT services"),
+            RouteStep::RemoveFilter(Family::V4) => f.write_str("stop marking IPv4 responses"),
+            RouteStep::RemoveFilter(Family::V6) => f.write_str("stop marking IPv6 responses"),
         }
     }
 }

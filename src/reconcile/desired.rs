@@ -9,7 +9,7 @@ use crate::{
     base::shared::Shared,
     clock::BootInstant,
     kernel::{
-        Dest, DestKey, Family, IpvsService, KernelState, ReplyRoute, ServiceKey, ServiceOptions,
+        Dest, DestKey, Family, IpvsService, KernelState, ReplyFilter, ReplyRoute, ServiceKey, ServiceOptions,
         settings::{
             ARP_SILENCE, IPVS_SYSCTLS, RESCHEDULING, Setting, chosen, for_ipvs_alone, forwarding::translating, silent_below,
             synchronising,
@@ -23,6 +23,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     net::IpAddr,
     ops::Deref,
+    sync::Arc,
 };
 
 mod answers;
@@ -31,6 +32,7 @@ mod decision;
 mod directors;
 mod known;
 mod pool;
+mod return_path;
 mod reverse_path;
 mod serving;
 mod source_nat;
@@ -83,6 +85,8 @@ pub struct Desired {
     pub lo_vips: BTreeSet<IpAddr>,
     /// The ways that answers of this node take as a real server.
     pub reply_routes: BTreeSet<ReplyRoute>,
+    /// The filters that mark responses for those routes.
+    pub reply_filters: BTreeMap<Family, Arc<ReplyFilter>>,
     /// The settings that all of it needs.
     pub settings: Vec<Setting>,
     /// Which services are the cluster's, there or not.

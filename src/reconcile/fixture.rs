@@ -166,6 +166,7 @@ pub fn director() -> ReconcileInputs {
         in_grace: [].into(),
         sync_interface: None,
         below_virtual_macs: [].into(),
+        directors: [].into(),
     }
 }
 

@@ -1,6 +1,9 @@
 //! Whether the VIPs are ready that this node serves as a real server, or why not. Pure.
 
-use super::desired::{Desired, Needs, VipsReady};
+use super::{
+    desired::{Desired, Needs, VipsReady},
+    return_limit::ReturnLimit,
+};
 use crate::kernel::{AddressStep, KernelState, RouteStep, SettingStep, Step, StepFailure, settings::silences};
 
 /// What to say of the VIPs that this node serves.
@@ -11,7 +14,7 @@ pub(super) fn in_place(wanted: &Desired, after: &KernelState, failures: &[StepFa
                 silences(name) && !needs.addresses.is_empty() || needs.settings.iter().any(|setting| setting.name == *name)
             }
             Step::Address(AddressStep::Add(address)) => needs.addresses.contains(address),
-            Step::Route(RouteStep::Add(route)) => needs.reply_routes.contains(route),
+            Step::Route(RouteStep::Add(_) | RouteStep::SetFilter(..)) => !needs.returns.is_empty(),
             _ => false,
         };
         let why =
@@ -20,4 +23,9 @@ pub(super) fn in_place(wanted: &Desired, after: &KernelState, failures: &[StepFa
     };
     let word = |serves: &Result<Needs, String>| serves.as_ref().map_err(Clone::clone).and_then(stands);
     wanted.serves.iter().map(|(vip, serves)| (vip.clone(), word(serves))).collect()
+}
+
+/// The kernel's limit, if this node is a NAT server.
+pub(super) fn return_limit(after: &KernelState) -> Option<ReturnLimit> {
+    after.return_path.limit.clone().filter(|_| !after.reply_routes.is_empty()).map(ReturnLimit)
 }

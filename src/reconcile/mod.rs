@@ -6,6 +6,7 @@ mod claims;
 mod connections;
 mod desired;
 mod differences;
+mod director_link;
 #[cfg(test)]
 mod fixture;
 mod hashed;
@@ -17,6 +18,7 @@ mod pass_log;
 mod plan;
 mod reach;
 mod refused_steps;
+mod return_limit;
 mod slow_start;
 mod task;
 mod unprogrammed;
@@ -26,11 +28,13 @@ mod withdraw_task;
 pub use connections::{ServerConnections, connections};
 pub use desired::{Decision, Decisions, Desired, DirectorsDecisions, KnownServices, OutReason, Presence, VipsReady};
 pub use differences::differences;
+pub use director_link::DirectorLink;
 pub use io::{Owned, PutBackError, put_back};
 pub use news_task::ReconcileNews;
 pub use own_decisions::OwnDecisions;
 pub use plan::{foreign, plan};
 pub use reach::{LostPool, ReachInput, lost_pools, path_graces, pools_found_down};
+pub use return_limit::ReturnLimit;
 pub use slow_start::SlowStart;
 pub use task::{RESYNC, run};
 pub use unprogrammed::Unprogrammed;
@@ -82,6 +86,8 @@ pub struct ReconcileInputs {
     pub sync_interface: Option<String>,
     /// What this node, if it is a director, calls the interfaces whose VIPs have an Ethernet address of their own, as far as it has them.
     pub below_virtual_macs: BTreeSet<String>,
+    /// On real servers: the directors that have been heard, for the return path of NAT.
+    pub directors: BTreeMap<NodeName, DirectorLink>,
 }
 
 impl ReconcileInputs {
@@ -131,6 +137,8 @@ pub struct ReconcileReport {
     pub informed: bool,
     /// On real servers: for each VIP group that they serve, whether it is ready, or why not. For gossip.
     pub in_place: VipsReady,
+    /// On NAT servers: the feature for the return path that the kernel lacks.
+    pub return_limit: Option<ReturnLimit>,
     /// Foreign services: those on no VIP of the cluster.
     pub foreign: Vec<ServiceKey>,
     /// The number of steps in the last pass that had any.

@@ -10,7 +10,7 @@ use std::net::IpAddr;
 /// The steps that lead from `observed` to `desired`, empty when there is nothing to do.
 ///
 /// The cluster's are services and `lo` addresses that the rules lay claim to, or that `owned` does, since earlier rules did. Nothing else is touched. The
-/// order is: remove VIPs from `lo` and ways of answers, then restore ARP settings and end sync daemons; set what IPVS needs, then change services, so that the connections
+/// order is: remove VIPs from `lo`, change the return path, then restore ARP settings and end sync daemons; set what IPVS needs, then change services, so that the connections
 /// of a removed server end with it, then restore IPVS settings; start sync daemons and silence ARP, then put VIPs on `lo`, so that no VIP is there without ARP silence.
 ///
 /// Of services and servers, those that go come last, because the kernel keeps what was removed for two minutes and looks through all of it for each server that is
@@ -33,19 +33,31 @@ pub fn plan(desired: &Desired, observed: &KernelState, owned: &Claims) -> Vec<St
     let is_stale = |address: &&IpAddr| !desired.lo_vips.contains(*address) || observed.lo_networks.contains(*address);
     let on_lo = observed.lo_addresses.union(&observed.lo_networks).filter(|address| is_vip(address));
     steps.extend(on_lo.filter(is_stale).map(|address| Step::Address(AddressStep::Remove(*address))));
-    let stale_routes = observed.reply_routes.difference(&desired.reply_routes);
-    steps.extend(stale_routes.map(|route| Step::Route(RouteStep::Remove(*route))));
+    steps.extend(return_path(desired, observed).into_iter().map(Step::Route));
     steps.extend(restore(true));
     steps.extend(set(false));
     steps.extend(changes(desired.services.iter().map(|(key, service)| (key, &**service, observed.services.get(key)))));
     let stale_services = observed.services.keys().filter(|key| is_ours(key) && !desired.services.contains_key(key));
     steps.extend(stale_services.map(|key| Step::Ipvs(IpvsStep::RemoveService(*key))));
     steps.extend(restore(false));
-    let missing_routes = desired.reply_routes.difference(&observed.reply_routes);
-    steps.extend(missing_routes.map(|route| Step::Route(RouteStep::Add(*route))));
     steps.extend(set(true));
     let is_there = |address: &&IpAddr| observed.lo_addresses.contains(*address) && !observed.lo_networks.contains(*address);
     steps.extend(desired.lo_vips.iter().filter(|vip| !is_there(vip)).map(|address| Step::Address(AddressStep::Add(*address))));
+    steps
+}
+
+/// Installs the new return path before it removes the old one, so that no response escapes.
+fn return_path(desired: &Desired, observed: &KernelState) -> Vec<RouteStep> {
+    let (wanted, installed) = (&desired.reply_filters, &observed.return_path.filters);
+    // A rule that has lost its route goes first: its removal would also match the repaired rule.
+    let stale = observed.reply_routes.difference(&desired.reply_routes).copied();
+    let (broken, stale): (Vec<_>, Vec<_>) = stale.partition(|route| route.gateway.is_unspecified());
+    let mut steps: Vec<RouteStep> = broken.into_iter().map(RouteStep::Remove).collect();
+    steps.extend(desired.reply_routes.difference(&observed.reply_routes).copied().map(RouteStep::Add));
+    let changed = wanted.iter().filter(|(family, filter)| installed.get(family) != Some(filter));
+    steps.extend(changed.map(|(family, filter)| RouteStep::SetFilter(*family, filter.clone())));
+    steps.extend(installed.keys().filter(|family| !wanted.contains_key(family)).copied().map(RouteStep::RemoveFilter));
+    steps.extend(stale.into_iter().map(RouteStep::Remove));
     steps
 }
 
@@ -100,6 +112,9 @@ pub fn found(step: &Step, observed: &KernelState) -> String {
         }
         Step::Route(RouteStep::Add(route) | RouteStep::Remove(route)) => {
             observed.reply_routes.get(route).map(|_| "set".to_owned())
+        }
+        Step::Route(RouteStep::SetFilter(family, _) | RouteStep::RemoveFilter(family)) => {
+            observed.return_path.filters.get(family).map(|_| "other rules".to_owned())
         }
         Step::Setting(SettingStep::Set(name, _) | SettingStep::Restore(name)) => observed.settings.get(name).cloned(),
     };

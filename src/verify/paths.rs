@@ -23,6 +23,8 @@ pub struct Path {
     pub way: ForwardMethod,
     /// The VIP, with the service's first port if that is of TCP; of a translated service the server's own address and port.
     pub to: AskedFor,
+    /// No agent maintains its return path.
+    pub is_agentless: bool,
     /// It gets no traffic, because checks find it down: of interest is only whether that is for want of the VIP.
     pub is_down: bool,
 }
@@ -69,7 +71,14 @@ pub fn paths(state: &ClusterState, report: &ReconcileReport, holds: impl Fn(&Vip
         }
         let on =
             state.node_of(server).map_or_else(|| format!("{} ({})", server.name, server.address), |node| node.name.to_string());
-        let path = |to| Path { on: on.clone(), server: server.address, way: server.forward, to, is_down };
+        let path = |to| Path {
+            on: on.clone(),
+            server: server.address,
+            way: server.forward,
+            to,
+            is_agentless: server.agentless,
+            is_down,
+        };
         paths.extend(to.into_iter().map(path));
     }
     (paths, left_out)
@@ -77,7 +86,7 @@ pub fn paths(state: &ClusterState, report: &ReconcileReport, holds: impl Fn(&Vip
 
 /// What it means.
 pub fn judge(me: &NodeName, path: &Path, seen: &Seen) -> Option<Finding> {
-    let Path { on, server, way, to, is_down } = path;
+    let Path { on, server, way, to, is_agentless, is_down } = path;
     if *is_down && *seen != Seen::Silence {
         return None;
     }
@@ -89,13 +98,21 @@ pub fn judge(me: &NodeName, path: &Path, seen: &Seen) -> Option<Finding> {
             format!("it refuses connections to {to}"),
             format!("have its server listen on all addresses, or on {vip} too: `ss -ltn` on {on}"),
         ),
-        Seen::Silence if *way == ForwardMethod::Nat => (
-            format!("its answers from {to} to clients in other networks do not come back through the director"),
-            format!(
-                "on {on}: its default route must lead to the VIP group's address in its network (`lvs-agent realserver-script --forward nat`), and no firewall may drop {}",
-                if matches!(to, AskedFor::Echo(_)) { "echo requests" } else { "its answers" }
-            ),
-        ),
+        Seen::Silence if *way == ForwardMethod::Nat => {
+            let route = match is_agentless {
+                true => {
+                    "its default route must lead to the VIP group's address in its network (`lvs-agent realserver-script --forward nat`)"
+                }
+                false => {
+                    "its agent must run, no `ip rule` before 7400 may capture the answers, `nft -t list ruleset` must show lvs-agent-reply"
+                }
+            };
+            let dropped = if matches!(to, AskedFor::Echo(_)) { "echo requests" } else { "its answers" };
+            (
+                format!("its answers from {to} to clients in other networks do not come back through the director"),
+                format!("on {on}: {route}, and no firewall may drop {dropped}"),
+            )
+        }
         Seen::Silence if matches!(to, AskedFor::Echo(_)) => (
             format!("it does not answer an echo request to {vip} that a director sends it {by}"),
             format!(

@@ -71,5 +71,6 @@ impl Member {
         let moves = moves.into_iter().map(|(receiver, error)| LocalProblem::MovesUndelivered { receiver, error });
         board.set("notify", events.chain(moves));
         board.set("reconcile", self.look(None, conditions::node::kernel_problem));
+        board.set("return path", self.report.borrow().return_limit.clone());
     }
 }

@@ -3,12 +3,13 @@
 use super::{
     address::{AddressError, Addresses, InstalledAddress, LOOPBACK},
     ipvs::{HashTables, Ipvs, LEAST_SLICE, PROC_FILE, Slices, Summary, size},
+    reply_routes::ReplyFilters,
     settings::Settings,
 };
 use crate::base::{errors::with_sources, shared::Shared};
 use crate::kernel::{
-    AddressStep, DataPlane, DataPlaneError, IpvsService, IpvsStep, IpvsUse, KernelState, QuickLook, ReplyRoute, RouteStep,
-    ServiceKey, SettingStep, Step, StepError, StepFailure, data_plane::voided, hash_order::HashedServices,
+    AddressStep, DataPlane, DataPlaneError, IpvsService, IpvsStep, IpvsUse, KernelState, QuickLook, ReplyRoute, ReturnPathState,
+    RouteStep, ServiceKey, SettingStep, Step, StepError, StepFailure, data_plane::voided, hash_order::HashedServices,
 };
 use crate::model::tables::fill;
 use std::{
@@ -27,6 +28,7 @@ pub struct Linux {
     ipvs: Ipvs,
     addresses: Addresses,
     settings: Settings,
+    reply_filters: ReplyFilters,
     /// The tables as they were last read, and changed since. `None`: a change failed so that nobody knows what they are.
     known: Option<Tables>,
     /// What the kernel's text of them comes to.
@@ -50,6 +52,7 @@ struct Surroundings {
     lo_networks: BTreeSet<IpAddr>,
     networks: BTreeMap<(IpAddr, u8), String>,
     reply_routes: BTreeSet<ReplyRoute>,
+    return_path: ReturnPathState,
     settings: BTreeMap<String, String>,
     former_settings: BTreeMap<String, String>,
 }
@@ -67,6 +70,7 @@ impl Linux {
             ipvs: Ipvs::default(),
             addresses,
             settings,
+            reply_filters: ReplyFilters::open(data_dir),
             known: None,
             summary: Summary::default(),
             around: None,
@@ -115,12 +119,14 @@ impl Linux {
             None => (Instant::now(), self.surroundings().await?),
         };
         let (_, around) = self.around.insert(around).clone();
-        let Surroundings { lo_addresses, lo_networks, networks, reply_routes, settings, former_settings } = around;
-        Ok(KernelState { services, lo_addresses, lo_networks, networks, reply_routes, settings, former_settings })
+        let Surroundings { lo_addresses, lo_networks, networks, reply_routes, return_path, settings, former_settings } = around;
+        Ok(KernelState { services, lo_addresses, lo_networks, networks, reply_routes, return_path, settings, former_settings })
     }
 
     async fn surroundings(&self) -> Result<Surroundings, DataPlaneError> {
         let listed = self.addresses.list().await.map_err(DataPlaneError::Addresses)?;
+        let reply_routes = self.addresses.reply_routes().await.map_err(DataPlaneError::Addresses)?;
+        let return_path = self.reply_filters.observe(!reply_routes.is_empty(), &listed);
         let (hosts, others): (Vec<_>, Vec<_>) = listed.into_iter().partition(InstalledAddress::is_host);
         let on_lo = hosts.into_iter().filter(|installed| installed.interface == LOOPBACK && !installed.address.is_loopback());
         let (within, outside): (Vec<_>, Vec<_>) = others.into_iter().partition(|installed| installed.interface == LOOPBACK);
@@ -133,7 +139,8 @@ impl Linux {
             lo_addresses: on_lo.map(|installed| installed.address).collect(),
             lo_networks: within.filter(|address| address.is_ipv4() && !address.is_loopback()).collect(),
             networks: outside.into_iter().map(|installed| ((installed.address, installed.prefix), installed.interface)).collect(),
-            reply_routes: self.addresses.reply_routes().await.map_err(DataPlaneError::Addresses)?,
+            reply_routes,
+            return_path,
             settings,
             former_settings,
         })
@@ -147,12 +154,16 @@ impl Linux {
         changed.map_err(|error| StepError::Failed(with_sources(&error)))
     }
 
-    async fn change_route(&self, step: &RouteStep) -> Result<(), StepError> {
-        let changed = match step {
-            RouteStep::Add(route) => self.addresses.add_reply_route(route).await,
-            RouteStep::Remove(route) => self.addresses.remove_reply_route(route).await,
-        };
-        changed.map_err(|error| StepError::Failed(with_sources(&error)))
+    async fn change_route(&mut self, step: &RouteStep) -> Result<(), StepError> {
+        fn failed(error: impl std::error::Error + 'static) -> StepError {
+            StepError::Failed(with_sources(&error))
+        }
+        match step {
+            RouteStep::Add(route) => self.addresses.add_reply_route(route).await.map_err(failed),
+            RouteStep::Remove(route) => self.addresses.remove_reply_route(route).await.map_err(failed),
+            RouteStep::SetFilter(family, filter) => self.reply_filters.install(*family, filter).map_err(failed),
+            RouteStep::RemoveFilter(family) => self.reply_filters.remove(*family).map_err(failed),
+        }
     }
 
     async fn change_setting(&self, step: &SettingStep) -> Result<(), StepError> {

@@ -1,11 +1,15 @@
-//! Policy rules and routes for the answers of real servers behind address translation, over rtnetlink.
+//! Policy rules and routes for the responses of real servers behind NAT, over rtnetlink.
+
+mod filters;
+
+pub use filters::ReplyFilters;
 
 use super::{
     address::{AddressError, Addresses, MARK},
     vip_ways::address,
 };
 use crate::{
-    kernel::ReplyRoute,
+    kernel::{Endpoint, Family, ReplyMark, ReplyRoute, Selector},
     model::{PortRange, Protocol},
     verdict::stable_hash,
 };
@@ -24,13 +28,18 @@ use std::{
 
 /// Before the main table, after the local one. Also the mark by which people see whose rules these are (`ip rule`).
 const PRIORITY: u32 = 7400;
+/// After the main and default tables.
+const LAST_RESORT: u32 = 47400;
+/// The protocol number of all rules but those by source port. A guard of any release deletes rules
+/// with [`MARK`] and no ports when it starts, because it takes them for those of a VIP group.
+const RULE_PROTOCOL: u8 = MARK + 1;
 /// The tables of this agent's begin with an L: the rest of the number is made of the gateway's address.
 const TABLES: u32 = 0x4c00_0000;
 /// `FIB_RULE_FIND_SADDR` (linux/fib_rules.h): while the kernel looks for a way from no address in particular, the rule holds if it would then choose the rule's.
 const FINDS_SOURCE: u32 = 0x1_0000;
 
 impl Addresses {
-    /// The routes for answers that the agent has set. A rule whose route is gone is among them, with an address of nobody as its gateway.
+    /// The agent's reply routes, including those of earlier releases.
     pub async fn reply_routes(&self) -> Result<BTreeSet<ReplyRoute>, AddressError> {
         let mut rules = Vec::new();
         for family in [AddressFamily::Inet, AddressFamily::Inet6] {
@@ -80,7 +89,7 @@ impl Addresses {
         Ok(gateways)
     }
 
-    /// Sends answers to the gateway: first the route, then the rule that leads to it.
+    /// Sends responses to the gateway: first the route, then the rule that leads to it.
     pub async fn add_reply_route(&self, route: &ReplyRoute) -> Result<(), AddressError> {
         let by_gateway = RouteNetlinkMessage::NewRoute(default_route(route.gateway));
         self.change(by_gateway, NLM_F_ACK | NLM_F_CREATE | NLM_F_REPLACE, &[]).await?;
@@ -128,33 +137,48 @@ fn default_route(gateway: IpAddr) -> RouteMessage {
 
 fn rule(route: &ReplyRoute) -> RuleMessage {
     let mut message = RuleMessage::default();
-    (message.header.family, message.header.src_len) = family(route.from);
+    let (family, host_bits) = family(route.gateway);
+    message.header.family = family;
     message.header.action = RuleAction::ToTable;
-    // For SCTP the kernel does so. IPv4 knows no such flag: there it is another route, from 0.0.0.0.
-    if route.protocol == Protocol::Sctp && route.from.is_ipv6() {
-        message.header.flags = RuleFlags::from_bits_retain(FINDS_SOURCE);
-    }
-    let protocol = match route.protocol {
-        Protocol::Tcp => IpProtocol::Tcp,
-        Protocol::Udp => IpProtocol::Udp,
-        Protocol::Sctp => IpProtocol::Sctp,
+    let (priority, protocol, selection) = match route.selector {
+        Selector::Mark(ReplyMark(mark)) => {
+            (PRIORITY, RULE_PROTOCOL, vec![RuleAttribute::FwMark(mark), RuleAttribute::FwMask(ReplyMark::MASK)])
+        }
+        Selector::UnroutedFrom(address) => (LAST_RESORT, RULE_PROTOCOL, vec![RuleAttribute::Source(address)]),
+        Selector::UnroutedPorts(protocol, ports) => (LAST_RESORT, RULE_PROTOCOL, by_port(protocol, ports).collect()),
+        Selector::SourcePort(Endpoint { address, protocol, ports }) => {
+            // SCTP looks for a route before it has a source address. IPv4 has no such flag, and
+            // needs a second rule from 0.0.0.0.
+            if protocol == Protocol::Sctp && address.is_ipv6() {
+                message.header.flags = RuleFlags::from_bits_retain(FINDS_SOURCE);
+            }
+            (PRIORITY, MARK, by_port(protocol, ports).chain([RuleAttribute::Source(address)]).collect())
+        }
     };
-    message.attributes = vec![
-        RuleAttribute::Source(route.from),
-        RuleAttribute::IpProtocol(protocol),
-        RuleAttribute::SourcePortRange(RulePortRange { start: route.ports.first, end: route.ports.last }),
-        RuleAttribute::Priority(PRIORITY),
-        RuleAttribute::Protocol(RouteProtocol::from(MARK)),
-    ];
+    if selection.iter().any(|attribute| matches!(attribute, RuleAttribute::Source(_))) {
+        message.header.src_len = host_bits;
+    }
+    message.attributes = selection;
+    message.attributes.extend([RuleAttribute::Priority(priority), RuleAttribute::Protocol(RouteProtocol::from(protocol))]);
     if !route.gateway.is_unspecified() {
         message.attributes.push(RuleAttribute::Table(table_of(route.gateway)));
     }
     message
 }
 
-/// A rule of ours, with the table that it leads to; `None`: it is somebody else's.
+fn by_port(protocol: Protocol, ports: PortRange) -> impl Iterator<Item = RuleAttribute> {
+    let protocol = match protocol {
+        Protocol::Tcp => IpProtocol::Tcp,
+        Protocol::Udp => IpProtocol::Udp,
+        Protocol::Sctp => IpProtocol::Sctp,
+    };
+    let ports = RulePortRange { start: ports.first, end: ports.last };
+    [RuleAttribute::IpProtocol(protocol), RuleAttribute::SourcePortRange(ports)].into_iter()
+}
+
+/// One of the agent's rules with its table, but without a gateway. `None`: it is another program's.
 fn read_rule(message: &RuleMessage) -> Option<(u32, ReplyRoute)> {
-    let (mut from, mut protocol, mut ports, mut table, mut is_ours) = (None, None, None, None, false);
+    let (mut from, mut protocol, mut ports, mut mark, mut table, mut owner) = (None, None, None, None, None, None);
     for attribute in &message.attributes {
         match attribute {
             RuleAttribute::Source(address) => from = Some(*address),
@@ -162,13 +186,21 @@ fn read_rule(message: &RuleMessage) -> Option<(u32, ReplyRoute)> {
             RuleAttribute::IpProtocol(IpProtocol::Udp) => protocol = Some(Protocol::Udp),
             RuleAttribute::IpProtocol(IpProtocol::Sctp) => protocol = Some(Protocol::Sctp),
             RuleAttribute::SourcePortRange(range) => ports = Some(PortRange { first: range.start, last: range.end }),
+            RuleAttribute::FwMark(value) => mark = Some(ReplyMark(*value)),
             RuleAttribute::Table(number) => table = Some(*number),
-            RuleAttribute::Protocol(by) => is_ours = *by == RouteProtocol::from(MARK),
+            RuleAttribute::Protocol(by) => owner = Some(u8::from(*by)),
             _ => {}
         }
     }
-    let (from, nobody) = (from?, if from?.is_ipv4() { IpAddr::from([0; 4]) } else { IpAddr::from([0; 16]) });
-    is_ours.then_some((table?, ReplyRoute { from, protocol: protocol?, ports: ports?, gateway: nobody }))
+    let selector = match (owner?, mark, from, protocol.zip(ports)) {
+        (RULE_PROTOCOL, Some(mark), None, None) => Selector::Mark(mark),
+        (RULE_PROTOCOL, None, Some(address), None) => Selector::UnroutedFrom(address),
+        (RULE_PROTOCOL, None, None, Some((protocol, ports))) => Selector::UnroutedPorts(protocol, ports),
+        (MARK, None, Some(address), Some((protocol, ports))) => Selector::SourcePort(Endpoint { address, protocol, ports }),
+        _ => return None,
+    };
+    let family = if message.header.family == AddressFamily::Inet { Family::V4 } else { Family::V6 };
+    Some((table?, ReplyRoute { selector, gateway: family.unspecified() }))
 }
 
 #[cfg(test)]
@@ -176,18 +208,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_rule_reads_back_as_it_was_written_and_others_are_left_alone() {
-        let route = ReplyRoute {
-            from: [10, 0, 0, 21].into(),
-            protocol: Protocol::Tcp,
-            ports: PortRange { first: 80, last: 90 },
-            gateway: [10, 0, 0, 100].into(),
-        };
-        let written = rule(&route);
-        let nobody = ReplyRoute { gateway: [0; 4].into(), ..route };
-        assert_eq!(read_rule(&written), Some((table_of(route.gateway), nobody)));
-        let mut foreign = written;
-        foreign.attributes.retain(|attribute| !matches!(attribute, RuleAttribute::Protocol(_)));
-        assert_eq!(read_rule(&foreign), None);
+    fn own_rules_read_back_and_foreign_ones_do_not() {
+        let (address, ports) = (IpAddr::from([10, 0, 0, 21]), PortRange { first: 80, last: 90 });
+        for selector in [
+            Selector::Mark(ReplyMark(0x1001)),
+            Selector::UnroutedFrom(address),
+            Selector::UnroutedPorts(Protocol::Udp, ports),
+            Selector::SourcePort(Endpoint { address, protocol: Protocol::Tcp, ports }),
+        ] {
+            let route = ReplyRoute { selector, gateway: [10, 0, 0, 100].into() };
+            let written = rule(&route);
+            let unrouted = ReplyRoute { gateway: [0; 4].into(), ..route };
+            assert_eq!(read_rule(&written), Some((table_of(route.gateway), unrouted)));
+            let mut foreign = written;
+            foreign.attributes.retain(|attribute| !matches!(attribute, RuleAttribute::Protocol(_)));
+            assert_eq!(read_rule(&foreign), None);
+        }
     }
 }

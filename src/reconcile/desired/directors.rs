@@ -41,6 +41,7 @@ impl DirectorsDecisions {
             in_grace: BTreeSet::new(),
             sync_interface: None,
             below_virtual_macs: BTreeSet::new(),
+            directors: BTreeMap::new(),
         })
     }
 

@@ -125,6 +125,7 @@ impl Basis {
             in_grace,
             sync_interface: _,
             below_virtual_macs: _,
+            directors: _,
         } = inputs;
         let former = &self.inputs;
         let is_all_else_equal = (roles, address, in_place) == (&former.roles, &former.address, &former.in_place)

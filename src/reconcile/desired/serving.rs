@@ -3,14 +3,15 @@
 use super::{
     Desired, DesiredInput,
     answers::{answers, is_of_all_ports},
+    return_path::{self, Return},
     served_here,
 };
 use crate::{
     kernel::{
-        Family, KernelState, ReplyRoute,
+        Endpoint, Family, KernelState,
         settings::{ALL_RP_FILTER, ARP_SILENCE, Setting, decapsulating, fitting, unfiltered, unredirected},
     },
-    model::{ForwardMethod, Holding, PortRange, Protocol, RealServer, Role, Service},
+    model::{ForwardMethod, Holding, RealServer, Role, Service},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,8 +23,8 @@ use std::{
 pub struct Needs {
     /// Addresses on `lo`.
     pub addresses: BTreeSet<IpAddr>,
-    /// The way of its answers.
-    pub reply_routes: BTreeSet<ReplyRoute>,
+    /// The responses that must return through its director.
+    pub returns: BTreeSet<Return>,
     /// Settings beyond ARP silence, which the addresses need.
     pub settings: Vec<Setting>,
 }
@@ -33,13 +34,13 @@ impl Needs {
     pub fn are_met(&self, kernel: &KernelState) -> bool {
         self.addresses.is_subset(&kernel.lo_addresses)
             && (self.addresses.is_empty() || kernel.has(&ARP_SILENCE))
-            && self.reply_routes.is_subset(&kernel.reply_routes)
+            && self.returns.iter().all(|one| one.is_in_place(kernel))
             && kernel.has(&self.settings)
     }
 
     fn add(&mut self, others: Needs) {
         self.addresses.extend(others.addresses);
-        self.reply_routes.extend(others.reply_routes);
+        self.returns.extend(others.returns);
         self.settings.extend(others.settings);
     }
 }
@@ -49,11 +50,10 @@ pub(super) fn serve(input: &DesiredInput<'_>, desired: &mut Desired) {
     let services = input.state.rules.services.values();
     let own = services.flat_map(|service| served_here(input, service).map(move |own| (service, own)));
     // An address that is on `lo` for one service leads no answers of another one to the director.
-    let (on_lo, mut translated): (Vec<_>, Vec<_>) = own.partition(|(_, own)| own.forward.needs_vip());
-    // Whoever names its ports has them.
-    translated.sort_by_key(|(service, own)| is_of_all_ports(service, own));
+    let (on_lo, behind_nat): (Vec<_>, Vec<_>) = own.partition(|(_, own)| own.forward.needs_vip());
+    let mut returns = BTreeSet::new();
     let mut tunnelled = BTreeMap::<&str, BTreeSet<IpAddr>>::new();
-    for (service, own) in on_lo.into_iter().chain(translated) {
+    for (service, own) in on_lo.into_iter().chain(behind_nat) {
         let needs = if input.roles.has(Role::RealServer) {
             needs(input, service, own, desired)
         } else {
@@ -71,7 +71,7 @@ pub(super) fn serve(input: &DesiredInput<'_>, desired: &mut Desired) {
                     tunnelled.entry(interface).or_default().extend(&needs.addresses);
                 }
                 desired.lo_vips.extend(&needs.addresses);
-                desired.reply_routes.extend(&needs.reply_routes);
+                returns.extend(needs.returns.iter().cloned());
                 let missing: Vec<Setting> =
                     needs.settings.iter().filter(|setting| !desired.settings.contains(setting)).cloned().collect();
                 desired.settings.extend(missing);
@@ -81,6 +81,7 @@ pub(super) fn serve(input: &DesiredInput<'_>, desired: &mut Desired) {
             }
         }
     }
+    return_path::add(input, &returns, desired);
     // Not among what the VIPs need: without it a tunnel takes all but the longest packets.
     desired.settings.extend(tunnelled.iter().flat_map(|(interface, vips)| fitting(vips, interface)));
 }
@@ -106,7 +107,7 @@ fn needs(input: &DesiredInput<'_>, service: &Service, own: &RealServer, others: 
             Ok(Needs { addresses, settings, ..Needs::default() })
         }
         ForwardMethod::SourceNat => Ok(Needs::default()),
-        ForwardMethod::Nat => reply_routes(input, service, own, others),
+        ForwardMethod::Nat => translated(input, service, own, others),
     }
 }
 
@@ -123,7 +124,7 @@ fn interfaces(kernel: &KernelState) -> impl Iterator<Item = String> {
 }
 
 /// Answers go back through the director that holds the VIP, which translates them. That is this node itself while it holds it.
-fn reply_routes(input: &DesiredInput<'_>, service: &Service, own: &RealServer, others: &Desired) -> Result<Needs, String> {
+fn translated(input: &DesiredInput<'_>, service: &Service, own: &RealServer, others: &Desired) -> Result<Needs, String> {
     if input.ownership.get(&service.vip).is_some_and(Holding::is_held) {
         return Ok(Needs::default());
     }
@@ -140,23 +141,10 @@ fn reply_routes(input: &DesiredInput<'_>, service: &Service, own: &RealServer, o
             "its answers must go back through the director: no address of VIP group {vip} leads there from a network of this node"
         )
     })?;
-    let answers = answers(input, service, own);
-    let is_taken = |other: &ReplyRoute| {
-        let is_same = |(protocol, ports): &(Protocol, PortRange)| *protocol == other.protocol && ports.overlaps(other.ports);
-        other.from == own.address && other.gateway != gateway && answers.iter().any(is_same)
-    };
-    if let Some(other) = others.reply_routes.iter().find(|other| is_of_all_ports(service, own) && is_taken(other)) {
-        return Err(format!(
-            "its answers cannot be told from those that go to {}, of another VIP group: name its ports, or give it an address of its own on this node",
-            other.gateway
-        ));
-    }
-    let routes = answers.into_iter().flat_map(|(protocol, ports)| {
-        // For SCTP over IPv4 the kernel first looks for a way from no address in particular, and takes it (`sctp_v4_get_dst` in net/sctp/protocol.c).
-        let from_any = (protocol == Protocol::Sctp && own.address.is_ipv4()).then_some(Family::V4.unspecified());
-        [own.address].into_iter().chain(from_any).map(move |from| ReplyRoute { from, protocol, ports, gateway })
-    });
+    let endpoints =
+        answers(input, service, own).into_iter().map(|(protocol, ports)| Endpoint { address: own.address, protocol, ports });
+    let returns = endpoints.map(|endpoint| Return { endpoint, gateway, group: service.vip.clone() });
     // Directors cannot be told to send no redirects of IPv6, by which answers would go past them.
     let interface = input.observed.interface_to(gateway).filter(|_| gateway.is_ipv6());
-    Ok(Needs { reply_routes: routes.collect(), settings: interface.map(unredirected).into_iter().collect(), ..Needs::default() })
+    Ok(Needs { returns: returns.collect(), settings: interface.map(unredirected).into_iter().collect(), ..Needs::default() })
 }

@@ -4,7 +4,7 @@ use super::{Claims, Desired, foreign, found, plan};
 use crate::{
     kernel::{
         AddressStep, DataPlane, Dest, DestKey, FakeDataPlane, Family, Forward, IpvsService, IpvsStep, KernelState, ReplyRoute,
-        RouteStep, STOPPED, ServiceKey, ServiceOptions, SettingStep, Step,
+        STOPPED, Selector, ServiceKey, ServiceOptions, SettingStep, Step,
         settings::{ARP_SILENCE, RESCHEDULING, SYNC_DAEMONS, Setting, silences, synchronising},
     },
     model::{ConnectionSync, PortRange, Protocol, Scheduler},
@@ -83,9 +83,7 @@ fn kernel() -> impl Strategy<Value = KernelState> {
 
 fn reply_routes() -> impl Strategy<Value = BTreeSet<ReplyRoute>> {
     let route = |port| ReplyRoute {
-        from: address(21),
-        protocol: Protocol::Tcp,
-        ports: PortRange { first: port, last: port },
+        selector: Selector::UnroutedPorts(Protocol::Udp, PortRange { first: port, last: port }),
         gateway: address(1),
     };
     btree_set((80_u16..83).prop_map(route), 0..3)
@@ -226,14 +224,13 @@ fn steps_come_in_the_order_of_the_invariants() {
     let is_late = |name: &str| silences(name) || is_sync_daemon(name);
     let rank = |step: &Step| match step {
         Step::Address(AddressStep::Remove(_)) => 0,
-        Step::Route(RouteStep::Remove(_)) => 1,
+        Step::Route(_) => 1,
         Step::Setting(SettingStep::Restore(name)) if is_late(name) => 2,
         Step::Setting(SettingStep::Set(name, _)) if !is_late(name) => 3,
         Step::Ipvs(IpvsStep::RemoveDest(..)) => 5,
         Step::Ipvs(IpvsStep::RemoveService(_)) => 6,
         Step::Ipvs(_) => 4,
         Step::Setting(SettingStep::Restore(_)) => 7,
-        Step::Route(RouteStep::Add(_)) => 8,
         Step::Setting(SettingStep::Set(..)) => 9,
         Step::Address(AddressStep::Add(_)) => 10,
     };

@@ -14,14 +14,17 @@ const FILE: &str = "/etc/modules-load.d/lvs-agent.conf";
 const TEXT: &str = "# Written by `lvs-agent configure`: this node is one of a Linux Virtual Server cluster.\n";
 /// Is there once ip_vs is loaded, or built in.
 const LOADED: &str = "/proc/net/ip_vs";
+/// Real servers need fou for GUE, and the others for the return path of NAT. Loading `nft_ct`
+/// does not turn connection tracking on.
+const OF_REAL_SERVERS: [&str; 3] = ["fou", "nf_tables", "nft_ct"];
 
-/// Has them loaded: ip_vs on directors, and on real servers fou, by which they take packets out of GUE. Returns what a person should know if that could not be: the
-/// kernel may still load ip_vs by itself when the agent asks for IPVS. Where there is no fou, `plan` says so of the services that need it.
+/// Has them loaded. Returns a message if that fails on a director: the kernel may still load ip_vs
+/// when the agent asks for IPVS. `plan` and `status` report a real server's missing modules once a
+/// service needs them.
 pub(super) fn load(roles: &Roles) -> Option<String> {
     let directs = roles.has(Role::Director);
-    let takes_gue = roles.has(Role::RealServer) && modprobe("fou").is_ok();
-    let needed = [(directs, "ip_vs\n"), (takes_gue, "fou\n")];
-    let names: String = needed.into_iter().filter(|(is_needed, _)| *is_needed).map(|(_, name)| name).collect();
+    let serving = OF_REAL_SERVERS.into_iter().filter(|module| roles.has(Role::RealServer) && modprobe(module).is_ok());
+    let names: String = directs.then_some("ip_vs").into_iter().chain(serving).map(|module| format!("{module}\n")).collect();
     if names.is_empty() {
         return None;
     }

@@ -1,0 +1,27 @@
+//! Projects the gossip view to the directors' links, for the return path of NAT. Pure.
+
+use crate::{
+    gossip::ClusterView,
+    model::{NodeName, Role, Roles},
+    reconcile::DirectorLink,
+    rules::ClusterState,
+};
+use std::collections::BTreeMap;
+
+/// The directors whose interfaces have been heard. Only a node with the role real-server needs them.
+pub(super) fn director_links(roles: &Roles, state: &ClusterState, view: &ClusterView) -> BTreeMap<NodeName, DirectorLink> {
+    if !roles.has(Role::RealServer) {
+        return BTreeMap::new();
+    }
+    let link = |name: &NodeName| {
+        let heard = view.nodes.get(name).filter(|heard| !heard.neighbours.lans.is_empty())?;
+        let link = DirectorLink {
+            lans: heard.neighbours.lans.values().cloned().collect(),
+            addresses: heard.network.as_ref()?.addresses.clone(),
+            holds: heard.holding.iter().filter(|(_, holding)| holding.is_held()).map(|(group, _)| group.clone()).collect(),
+            is_in_service: heard.live && !heard.facts.as_ref().is_some_and(|facts| facts.withdrawn),
+        };
+        Some((name.clone(), link))
+    };
+    state.directors().filter_map(|node| link(&node.name)).collect()
+}
