@@ -1,6 +1,6 @@
 #!/bin/bash
 # Each way of forwarding carries real requests to every server, with what it needs put in place on both sides, put back when somebody undoes it, and gone after `leave`.
-# lab: --gate -- six ways of forwarding, one after the other
+# lab: --gate --packages nft:nftables -- six ways of forwarding, one after the other
 . "$(dirname "$0")/lib.sh"
 
 expect "the cluster serves at first" wait_until 20 serves
@@ -60,7 +60,7 @@ expect "r2 is back" wait_until 20 serves
 # What a client sends in one segment, without the 12 bytes of TCP's timestamps.
 segments() { on c bash -c 'exec 3<>"/dev/tcp/$1/80" && ss -tinH dst "$1" | grep -o " mss:[0-9]*"' - "$VIP" | head -n 1; }
 forwarded nat 'forward = "nat"'
-has_way() { on r1 ip rule | grep -q "from 10.0.0.21 ipproto tcp sport 80 lookup"; }
+has_way() { on r1 ip rule | grep -q "^7400:.* fwmark 0x10../0x103f lookup"; }
 expect "nat: answers of port 80 go back through the director" has_way
 expect_eq "nat: connection tracking, forwarding and redirects of d1" "$(on_director)" "0 1 0 0 "
 expect "nat: no VIP on the real server" not vip_on_lo r1
@@ -85,7 +85,8 @@ expect "nat from the director's address: real servers need no route" not has_way
 expect "nat of all ports is applied" said on d1 lvs-agent apply "$SCRATCH/nat-all.toml"
 answers_at_80() { [ "$(status d1 '.services[0].servers[0].state')" = in ] && on c curl -sf -m 0.3 -o /dev/null "http://$VIP/"; }
 expect "nat of all ports: the client is answered" wait_until 15 answers_at_80
-expect_eq "nat of all ports: rules for what r1's agent and SSH say" "$(on r1 ip rule | grep -cE 'sport (22|7400|7401|1-65534) ')" 0
+expect_eq "nat of all ports: the long ranges, which leave out the ports of r1's agent" \
+  "$(on r1 nft list chain ip lvs-agent-reply output | grep -o 'tcp sport [0-9-]*' | cut -d' ' -f3 | xargs)" "23-7399 7402-32767 61000-65534"
 forwarded ipip 'forward = "tun"'
 expect_eq "tun: clients send segments that fit into the tunnel" "$(segments)" " mss:1388"
 expect "tun: nothing is left of nat" not has_way
@@ -100,7 +101,7 @@ forwarded gre 'forward = "tun"\ntunnel = "gre"'
 forwarded gue 'forward = "tun"\ntunnel = "gue"\ntunnel_port = 6081'
 expect "gue: the port takes packets" sh -c "ip netns exec r3 ip fou show | grep -q 'port 6081 gue'"
 forwarded dr 'forward = "dr"'
-is_gone() { ! on r1 sh -c 'ip rule; ip fou show; ip -o link' | grep -qE "sport 80|port 6081|tunl0:.*[<,]UP"; }
+is_gone() { ! on r1 sh -c 'ip rule; ip fou show; ip -o link' | grep -qE "7400:|port 6081|tunl0:.*[<,]UP"; }
 expect "dr: nothing is left of the others" wait_until 3 is_gone
 expect_eq "dr: clients send segments of a whole packet" "$(segments)" " mss:1448"
 

@@ -1,8 +1,9 @@
 #!/bin/bash
-# A cluster of the real 0badd444 binary is upgraded node by node under traffic, goes back, and is finished: no request fails, with either build as leader.
-# lab: --cluster none --alone --released 0badd444 --timeout 1500 -- twenty restarts, and twice 600 log entries so that snapshots are sent
+# A cluster of the real 0badd444 binary is upgraded node by node under DR and NAT traffic, goes back, and is finished: no request fails, with either build as leader.
+# lab: --cluster none --alone --released 0badd444 --timeout 1500 --packages nft:nftables -- twenty restarts, and twice 600 log entries so that snapshots are sent
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/lifecycle.sh"
+. "$(dirname "$0")/lib/nat.sh"
 
 # The lab starts the program at this path. Each host has its own /run/lvs-agent, so a link there chooses its build.
 agent=$(readlink -f "$(command -v lvs-agent)")
@@ -16,7 +17,20 @@ for host in "${hosts[@]}"; do install_on "$host" old; done
 form-cluster "$CLUSTER_FILE" || give_up "no cluster"
 expect_eq "the versions at first" "$(status d1 '[.nodes[].version] | unique | join(" ")')" 0.1.0
 
-is_back() { [ "$(status "$1" '.cluster.quorum and all(.nodes[]; .reachable) and (.vips[0] | (.could_hold | length) == 1 and .less_fit == [])')" = true ]; }
+# A NAT service on a VIP of its own: its servers cannot route responses to a VIP that they have on lo.
+NAT_URL=http://10.0.0.101:8080/
+{
+  cat "$CLUSTER_FILE"
+  printf '[[vip]]\nname = "www"\ninterface = "eth0"\naddresses = ["10.0.0.101"]\n'
+  printf '[[service]]\nname = "nat"\nvip = "www"\nport = 8080\nscheduler = "rr"\nforward = "nat"\ncheck = { type = "tcp" }\n'
+  for n in 1 2 3; do printf '[[service.server]]\nname = "r%d"\naddress = "10.0.0.2%d"\nport = 80\n' $n $n; done
+} >"$SCRATCH/cluster.toml"
+CLUSTER_FILE=$SCRATCH/cluster.toml
+nat_applied "$CLUSTER_FILE" || give_up "no NAT service"
+by_source_port() { return_path "$1" | grep -q "tcp sport 80"; }
+expect "the old build routes by source port" by_source_port r3
+
+is_back() { [ "$(status "$1" '.cluster.quorum and all(.nodes[]; .reachable) and all(.vips[]; (.could_hold | length) == 1 and .less_fit == [])')" = true ]; }
 restart() { stop-agent "$1" && start-agent "$1" && wait_until 30 is_back "$1"; }
 switch() { # BUILD HOST…
   local host
@@ -52,7 +66,9 @@ snapshot_to() {
 new_key() { { cat "$CLUSTER_FILE" && printf '[nodes]\nremove_servers_after = "1h"\n'; } | on "$1" lvs-agent "$2" -; }
 
 start probe on c probe http "http://$VIP/" --every 10 --for 3000 --log "$LVS_LAB_LOG/probe.log"
+start nat on c probe http "$NAT_URL" --every 20 --for 3000 --log "$LVS_LAB_LOG/nat.log"
 switch new r3
+expect "the new build has removed that rule" wait_until 5 not by_source_port r3
 expect "an old build leads" leads old
 snapshot_to r3 2
 switch new d1
@@ -79,7 +95,11 @@ expect "the probe ran until here" end probe
 join_line probe
 expect_eq failed "$(value failed "$LINE")" 0
 figure requests "$(value sent "$LINE")"
-grep -v " ok" "$LVS_LAB_LOG/probe.log" | head -n 5
+expect "the NAT probe ran until here" end nat
+join_line nat
+expect_eq failed_nat "$(value failed "$LINE")" 0
+figure requests_nat "$(value sent "$LINE")"
+grep -v " ok" "$LVS_LAB_LOG"/{probe,nat}.log | head -n 10
 expect "no Raft stopped and no worker panicked" not grep -lE "raft stopped|panicked at" "$LVS_LAB_LOG"/*.agent.log
 
 stop-agent r3 && install_on r3 old && start-agent r3
