@@ -12,8 +12,9 @@ expect "the cluster serves" wait_until 20 serves
 active=$(holder) standby=$(other "$(holder)")
 on "$active" nft list ruleset >"$SCRATCH/old.nft"
 on d1 lvs-agent apply "$SCRATCH/rules.toml" >/dev/null || give_up "the rules are not applied"
-holds_six() { ip -n "${1:-$active}" -o addr show dev eth0 | grep -q " $V6/"; }
-wait_until 10 eval 'holds_six d1 || holds_six d2' && sleep 3
+six_is_on() { ip -n "$1" -o addr show dev eth0 | grep -q " $V6/"; }
+holds_six() { six_is_on "$active"; }
+wait_until 10 eval 'six_is_on d1 || six_is_on d2' && sleep 3
 holds_six || said on d1 lvs-agent switchover six --to "$active"
 expect "$active holds both groups" wait_until 10 holds_six
 
