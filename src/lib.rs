@@ -34,4 +34,5 @@ pub mod tasks;
 pub mod verdict;
 pub mod verify;
 pub mod vip;
+pub mod vip_probe;
 pub mod vrrp;

@@ -29,10 +29,12 @@ has_table() { on "$1" ipvsadm -Sn | diff "$RULES" - >&2; }
 # What two directors have counted is summed up, and zeroed on both. The kernel adds up every two seconds what it counts.
 conns() { on d1 lvs-agent ipvs list -n --stats --exact -t "$VIP:80" "$@" | awk '$1 == "TCP" { print $3 }'; }
 counts() { [ "$(conns "${@:2}")" = "$1" ]; } # COUNT OPTION…
-shown() { on d1 lvs-agent ipvs list -n --conn --all "$@" | grep -c "$VIP:80 "; }
+shown() { on d1 lvs-agent ipvs list -n --conn --all "$@" | grep -c "$(address c):.*$VIP:80 "; }
 requests_pass() { local _ && for _ in $(seq "$1"); do on c curl -s -m 2 "http://$VIP/" >/dev/null || return 1; done; }
 first=$(holder)
 second=$(other "$first")
+sed 's/^scheduler = .*/&\nvip_probe = false/' "$LVS_LAB_CLUSTER" >"$SCRATCH/unprobed.toml"
+said on d1 lvs-agent apply "$SCRATCH/unprobed.toml" || give_up "VIP probes would be counted too"
 sleep 3
 expect "counters are zeroed on all directors" said on d1 lvs-agent ipvs zero --all
 expect "three requests are answered" requests_pass 3

@@ -169,6 +169,7 @@ impl FanOut {
                 moved_off,
                 holds,
                 replica,
+                vip_probes,
                 conditions,
                 withdrawn,
             } = &mut self.sources;
@@ -217,6 +218,7 @@ impl FanOut {
                 changed = again(moved_off) => changed,
                 changed = again(holds) => changed,
                 changed = again(replica) => changed,
+                changed = again(vip_probes) => changed,
                 changed = again(conditions) => changed,
                 changed = again(withdrawn) => changed,
                 () = sleep_until_some(due) => Ok(()),

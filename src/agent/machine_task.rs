@@ -16,7 +16,10 @@ use crate::{
     reconcile::ReconcileReport,
     rules::ClusterState,
     tasks::{ConditionBoard, blocking},
-    verify::{Answer, OpenCount, PackedConnections, Question, Subject, examine, examine_tables, io::open_connections},
+    verify::{
+        Answer, OpenCount, PackedConnections, Question, Subject, examine, examine_tables, io::open_connections, judge_probes,
+    },
+    vip_probe::VipProber,
 };
 use futures_util::{StreamExt, stream};
 use std::{
@@ -61,6 +64,7 @@ pub struct Machine {
     pub events: EventLog,
     pub handed_over: watch::Receiver<HandedOver>,
     pub vips: OwnVips,
+    pub vip_prober: VipProber,
     pub conditions: ConditionBoard,
 }
 
@@ -72,8 +76,11 @@ impl Machine {
                 let (report, withdrawn) = (self.report.borrow().clone(), *self.withdrawn.borrow());
                 let subject = Subject { me: &self.me, state: &state, view: &view, report: &report, withdrawn };
                 let tables = examine_tables(&self.me, &self.state, &self.report);
-                let (mut examined, tables) = tokio::join!(examine(subject), tables);
-                examined.checks += 1;
+                let (mut examined, tables, probed) = tokio::join!(examine(subject), tables, self.vip_prober.probe_all());
+                examined.checks += 1 + probed.len();
+                // The active director's evidence may have arrived during the probes.
+                let view = self.view.borrow().clone();
+                examined.findings.extend(judge_probes(&self.me, &state, &view, &probed));
                 examined.findings.extend(tables);
                 Ok(Answer::Examined(examined))
             }

@@ -193,6 +193,7 @@ pub fn withdrawn(word: NodeState, state: &ClusterState, config: &AgentConfig) ->
     NodeState {
         in_place: served.map(|vip| (vip, Err(WITHDRAWN.to_owned()))).collect(),
         obstacles: groups.map(|vip| (vip.clone(), WITHDRAWN.to_owned())).collect(),
+        vip_probes: Default::default(),
         conditions: Vec::new(),
         informed: false,
         facts: Facts { withdrawn: true, ..word.facts.clone() },

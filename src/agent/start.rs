@@ -35,6 +35,7 @@ use crate::{
     neighbours::{self, NeighbourInputs},
     reconcile::{self, Owned, ReconcileNews},
     tasks::{TaskEnd, Tasks},
+    vip_probe::{ProbeInputs, run_holder, run_prober},
 };
 use std::{
     collections::BTreeSet,
@@ -76,6 +77,7 @@ impl Parts {
         self.start_machine(&wires, machine);
         self.start_gossip(&wires, generation);
         self.start_health(&wires);
+        self.start_vip_probes(&wires);
         self.start_membership(&wires);
         let (raft, view) = (self.cluster.raft(), &wires.view.1);
         self.run("verdicts", |stop| verdict_task::run(raft.clone(), view.clone(), observers.clone(), stop));
@@ -211,6 +213,13 @@ impl Parts {
         self.run("own orders", |stop| own_orders_task::run(machine, raft.state(), said.clone(), tell, clock, stop));
     }
 
+    fn start_vip_probes(&self, wires: &Wires) {
+        let (me, state) = (self.config.node.clone(), self.cluster.raft().state());
+        let inputs = ProbeInputs { me, state, view: wires.view.1.clone(), report: wires.vip_probes.0.clone() };
+        self.run("vip probes", |stop| run_prober(inputs.clone(), wires.vip_prober.clone(), stop));
+        self.run("vip probe reaction", |stop| run_holder(inputs, wires.report.1.clone(), stop));
+    }
+
     /// This node's address, keys and certificates, and the cluster's.
     fn start_membership(&self, wires: &Wires) {
         let (config, raft) = (&self.config, self.cluster.raft());
@@ -254,6 +263,7 @@ impl Parts {
             moved_off: wires.vips.moved_off.subscribe(),
             holds: wires.holds.1.clone(),
             replica: wires.replica.1.clone(),
+            vip_probes: wires.vip_probes.1.clone(),
             conditions: wires.conditions.subscribe(),
         };
         let sinks = Sinks {

@@ -7,13 +7,14 @@ use crate::{
     gossip::{ClusterView, Facts, KeyInventory, NodeState},
     guard::{GuardChannel, GuardHandle, protocol::AddressDrift},
     health::{HealthInputs, own_services::OwnWords, track::TrackFindings},
-    model::{Obstacles, Ownership},
+    model::{Obstacles, Ownership, VipProbeReport},
     raft::{MembershipObserver, MembershipObserverError, RaftNode},
     reconcile::{ReconcileInputs, ReconcileReport},
     rules::{Target, security::PeerKeys},
     tasks::ConditionBoard,
     verdict::{Numberings, Observation},
     vip::LeaseMembership,
+    vip_probe::VipProber,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -52,6 +53,8 @@ pub struct Wires {
     pub withdrawn: watch::Receiver<bool>,
     pub vips: OwnVips,
     pub events: EventLog,
+    pub vip_probes: Wire<VipProbeReport>,
+    pub vip_prober: VipProber,
     pub conditions: ConditionBoard,
     pub handed_over: Wire<HandedOver>,
     /// Of which receivers of events a person should know.
@@ -83,6 +86,7 @@ impl Wires {
             moved_off: BTreeSet::new(),
             network: None,
             neighbours: Default::default(),
+            vip_probes: Default::default(),
             conditions: Vec::new(),
             revision: 0,
             informed: false,
@@ -133,6 +137,8 @@ impl Wires {
                 moved_off: watch::Sender::new(BTreeSet::new()),
             },
             events: EventLog::open(&config.data_dir, raft.cluster_id()),
+            vip_probes: watch::channel(VipProbeReport::default()),
+            vip_prober: VipProber::default(),
             conditions: ConditionBoard::new(config.node.clone()),
             handed_over: watch::channel(HandedOver::new()),
             untold: watch::channel(Troubles::new()),
@@ -146,7 +152,18 @@ impl Wires {
         let (view, report) = (self.view.1.clone(), self.report.1.clone());
         let (me, state, withdrawn) = (config.node.clone(), raft.state(), self.withdrawn.clone());
         let (events, handed_over, vips) = (self.events.clone(), self.handed_over.1.clone(), self.vips.clone());
-        Machine { me, state, view, report, withdrawn, events, handed_over, vips, conditions: self.conditions.clone() }
+        Machine {
+            me,
+            state,
+            view,
+            report,
+            withdrawn,
+            events,
+            handed_over,
+            vips,
+            vip_prober: self.vip_prober.clone(),
+            conditions: self.conditions.clone(),
+        }
     }
 }
 

@@ -247,7 +247,10 @@ pub struct MissingVip {
 mod health;
 pub use health::Health;
 mod services;
-pub use services::{LocalView, ObservationStatus, Pool, PoolCounts, ServerStatus, ServiceStatus, VerdictStatus, VoteStatus};
+pub use services::{
+    LocalView, ObservationStatus, Pool, PoolCounts, ServerStatus, ServiceStatus, VerdictStatus, VipProbeState, VipProbeStatus,
+    VoteStatus,
+};
 
 mod vrrp;
 pub use vrrp::{VrrpRouterStatus, VrrpState, VrrpStatus};

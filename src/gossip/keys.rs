@@ -16,6 +16,7 @@
 //! | `arp/ADDRESS` | `MAC…`: who answers for a VIP of another node, there when that is not the holder alone |
 //! | `stale/ADDRESS` | `GATEWAY`, there when that gateway looks for a VIP of this node elsewhere |
 //! | `cond/N` | JSON of a condition that the node has found on its own machine |
+//! | `probe/KIND/NAME` | JSON of a part of its [`VipProbeReport`](crate::model::VipProbeReport) |
 //! | `rev` | the rules' revision |
 //! | `informed` | there when a director knows of some server whether it takes traffic |
 //! | `bye` | there when the node is stopping |
@@ -25,6 +26,7 @@ mod conditions;
 mod found_up;
 mod neighbours;
 mod notes;
+mod vip_probes;
 
 use super::view::{Facts, NodeState, NodeView};
 use crate::{
@@ -64,6 +66,7 @@ pub fn entries(word: &NodeState) -> (BTreeMap<String, String>, Vec<String>) {
     let sysctls = word.network.iter().map(|network| &network.ipvs_sysctls).filter(|names| !names.is_empty());
     all.extend(sysctls.map(|names| ("vs".to_owned(), names.iter().map(String::as_str).collect::<Vec<_>>().join(" "))));
     all.extend(neighbours::entries(&word.neighbours));
+    all.extend(vip_probes::entries(&word.vip_probes));
     all.extend(conditions::entries(&word.conditions));
     let too_long: Vec<String> = all.iter().filter(|(_, v)| v.len() > MAX_VALUE_BYTES).map(|(key, _)| key.clone()).collect();
     all.retain(|_, value| value.len() <= MAX_VALUE_BYTES);
@@ -131,6 +134,7 @@ fn read_entry(view: &mut NodeView, key: &str, value: &str) -> Option<()> {
         // After `net`, in the order of keys.
         ["vs"] => view.network.as_mut()?.ipvs_sysctls = value.split(' ').map(str::to_owned).collect(),
         [kind @ ("lan" | "arp" | "stale"), of] => neighbours::read_entry(&mut view.neighbours, kind, of, value)?,
+        ["probe", kind, name] => vip_probes::read_entry(&mut view.vip_probes, kind, name, value)?,
         ["cond", _] => conditions::read_entry(&mut view.conditions, value)?,
         // A key of a later version.
         _ => return None,

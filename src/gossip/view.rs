@@ -4,7 +4,7 @@ pub use super::facts::{Facts, KeyInventory};
 use crate::{
     base::shared::Shared,
     clock::BootInstant,
-    model::{Condition, Holding, LessFitGroups, NeighbourReport, NodeName, NodeNetwork, Obstacles, VipName},
+    model::{Condition, Holding, LessFitGroups, NeighbourReport, NodeName, NodeNetwork, Obstacles, VipName, VipProbeReport},
     rules::Target,
     verdict::{FoundUp, Numbering, Observation, ObserverReport, ObserverReports},
 };
@@ -37,6 +37,8 @@ pub struct NodeState {
     pub network: Option<NodeNetwork>,
     /// Its Ethernet addresses, and VIPs whose holder neighbours do not agree on; as much of them as is told.
     pub neighbours: NeighbourReport,
+    /// The results of probing services through their VIPs.
+    pub vip_probes: VipProbeReport,
     /// The problems that it has found on its own machine.
     pub conditions: Vec<Condition>,
     /// The rules' revision that its kernel has.
@@ -74,6 +76,8 @@ pub struct NodeView {
     pub network: Option<NodeNetwork>,
     /// See [`NodeState::neighbours`].
     pub neighbours: NeighbourReport,
+    /// See [`NodeState::vip_probes`].
+    pub vip_probes: VipProbeReport,
     /// See [`NodeState::conditions`].
     pub conditions: Vec<Condition>,
     /// See [`NodeState::revision`].

@@ -8,7 +8,7 @@ mod vip;
 
 pub(super) use service::PoolProblems;
 
-use super::{StatusInput, maintenance, majority, noted, relocation, upgrade};
+use super::{StatusInput, maintenance, majority, noted, relocation, upgrade, vip_probe};
 use crate::{
     api::status::{Health, Status},
     clock::unix_ms,
@@ -42,6 +42,7 @@ pub(super) fn add_to(status: &mut Status, sources: &StatusInput<'_>, pools: Pool
     list.derived(disagreements(sources.state, sources.view));
     let (services, servers) = pools.finish(sources.state);
     list.derived(services);
+    list.derived(vip_probe::problems(sources.state, sources.view));
     list.derived(noted::problems(sources));
     list.derived(notes(sources.state, sources.raft));
     list.derived(misplaced);

@@ -11,6 +11,7 @@ mod services;
 pub mod switchover;
 mod unheld;
 pub mod upgrade;
+mod vip_probe;
 mod vrrp;
 pub mod warnings;
 
@@ -78,6 +79,7 @@ fn with_services(sources: &StatusInput<'_>, services::Listed { services, counts,
         foreign: sources.report.foreign.iter().map(ToString::to_string).collect(),
         ..Status::outside(sources.me.clone())
     };
+    vip_probe::add_results(sources, &mut status.services);
     conditions::add_to(&mut status, sources, pools);
     status
 }

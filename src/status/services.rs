@@ -120,6 +120,7 @@ fn service_status(sources: &StatusInput<'_>, votes: &Votes<'_>, service: &Servic
         persistence: service.persistence.as_ref().map(ToString::to_string),
         forward: methods.iter().map(ToString::to_string).collect(),
         check: in_one_line(service.common_checks()),
+        vip_probe: None,
         servers: servers.into_iter().map(|standing| server_status(sources, votes, service, standing)).collect(),
     }
 }

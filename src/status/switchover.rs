@@ -173,7 +173,9 @@ fn wanted(sources: &StatusInput<'_>, vip: &VipStatus, from: &NodeName, to: &Node
         return Err(AdminError::Refused(format!("{to} cannot take VIP group {name} now: {why}")));
     }
     let fitter = could.iter().chain([from]).find(|other| fitness(sources, vip, other) > fitness(sources, vip, to));
-    match fitter {
+    // Only holding the VIP can clear a director that lost it to a failed probe.
+    let suspicion = sources.view.nodes.get(to).and_then(|node| node.vip_probes.suspicions.get(name));
+    match fitter.filter(|_| suspicion.is_none_or(|suspicion| fitness(sources, vip, to) < suspicion.fitness())) {
         Some(fitter) => Err(AdminError::Refused(format!(
             "{to} is less fit to hold VIP group {name} than {fitter}, and would hand it over again: {}",
             hindrance(sources, vip, to)

@@ -10,18 +10,20 @@ pub mod io;
 mod machine;
 mod open;
 mod paths;
+mod services;
 mod tables_task;
 mod task;
 
 pub use connections::PackedConnections;
 pub use open::{OpenConnections, OpenCount};
+pub use services::judge_probes;
 pub use tables_task::examine_tables;
 pub use task::{Subject, examine};
 
 use crate::{
     events::{EventQuery, HandedOver},
     kernel::listing::{IpvsState, Listing, WantedConnections},
-    model::{Event, NodeName, VipName},
+    model::{Event, NodeName, ServiceName, VipName},
     peers::{Ask, Topic},
 };
 use serde::{Deserialize, Serialize};
@@ -65,6 +67,9 @@ pub struct Verification {
     /// The directors that have not asked all real servers, with the number of those that are left out.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub left_out: BTreeMap<NodeName, usize>,
+    /// The services that were not probed through their VIPs, each with the reason; the first 100.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub unprobed: BTreeMap<ServiceName, String>,
 }
 
 /// Something that is not as it should be, as one or more nodes see it.
@@ -103,7 +108,7 @@ impl Verification {
             }
         }
         let problems = found.into_iter().map(|(finding, seen_by)| Problem { finding, seen_by }).collect();
-        Self { looked, problems, left_out: not_asked }
+        Self { looked, problems, left_out: not_asked, unprobed: BTreeMap::new() }
     }
 }
 

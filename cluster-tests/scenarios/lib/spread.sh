@@ -5,8 +5,8 @@
 V6=2001:db8::100
 SCHEDULERS=(rr wrr lc wlc lblc lblcr dh sh sed nq mh fo ovf twos)
 
-# service NAME ADDRESS SCHEDULER: how a service of the VIP group web begins in a cluster file.
-service() { printf '[[service]]\nname = "%s"\nvip = "web"\naddresses = ["%s"]\nscheduler = "%s"\n' "$@"; }
+# service NAME ADDRESS SCHEDULER: how a service of the VIP group web begins in a cluster file. VIP probes would take turns of the scheduler.
+service() { printf '[[service]]\nname = "%s"\nvip = "web"\naddresses = ["%s"]\nscheduler = "%s"\nvip_probe = false\n' "$@"; }
 # all_in N: every server of every service is in, and the holder's kernel has so many of them.
 all_in() { [ "$(status d1 '[.services[].servers[] | select(.state != "in")] | length')" = 0 ] && [ "$(on "$(holder)" lvs-agent ipvs save | grep -c '^-a')" = "$1" ]; }
 

@@ -24,6 +24,7 @@ const ROOMS: [&str; 32] = [
     "vip",
     "guard",
     "neighbours",
+    "vip_probe",
     "peers",
     "raft",
     "members",

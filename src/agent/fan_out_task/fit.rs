@@ -86,7 +86,11 @@ impl FanOut {
         let outdated = outdated(*self.sources.replica.borrow());
         let outdated =
             state.rules.vips.keys().filter_map(|vip| outdated.map(|(fitness, why)| (vip.clone(), fitness, why.to_owned())));
-        of_kernel.chain(of_tracks).chain(unfilled).chain(outdated).collect()
+        let probes = self.sources.vip_probes.borrow();
+        let of_probes = probes.suspicions.iter().filter(|(_, suspicion)| suspicion.yields).map(|(vip, suspicion)| {
+            (vip.clone(), suspicion.fitness(), format!("service {} failed through it", suspicion.service))
+        });
+        of_kernel.chain(of_probes).chain(of_tracks).chain(unfilled).chain(outdated).collect()
     }
 }
 

@@ -4,7 +4,7 @@ use crate::{
     agent::{hearings::Hearings, replica_task::Replica},
     gossip::{ClusterView, KeyInventory},
     health::{own_services::OwnWords, track::TrackFindings},
-    model::{NeighbourReport, NodeNetwork, Obstacles, Ownership, VipName},
+    model::{NeighbourReport, NodeNetwork, Obstacles, Ownership, VipName, VipProbeReport},
     raft::RaftView,
     reconcile::ReconcileReport,
     rules::{ClusterState, Target},
@@ -51,6 +51,8 @@ pub struct Sources {
     pub holds: watch::Receiver<KeyInventory>,
     /// Whether its replica of the state is current.
     pub replica: watch::Receiver<Replica>,
+    /// Its part in probing services through their VIPs.
+    pub vip_probes: watch::Receiver<VipProbeReport>,
     /// The problems that its tasks have found.
     pub conditions: watch::Receiver<LocalConditions>,
     /// An administrator has taken this node out of service.
@@ -89,6 +91,7 @@ impl Sources {
             moved_off,
             holds,
             replica,
+            vip_probes,
             conditions,
             withdrawn,
         } = self;
@@ -96,6 +99,6 @@ impl Sources {
         let of_others =
             is_new(network) || is_new(neighbours) || is_new(report) || is_new(holds) || is_new(withdrawn) || is_new(conditions);
         let word = is_new(own) || is_new(own_services) || is_new(moved_off) || is_new(replica) || of_guard || of_others;
-        News { state: is_first || is_new(state), view: is_first || is_new(view), word: is_first || word }
+        News { state: is_first || is_new(state), view: is_first || is_new(view), word: is_first || word || is_new(vip_probes) }
     }
 }

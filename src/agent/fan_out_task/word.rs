@@ -44,6 +44,7 @@ impl FanOut {
             moved_off: self.sources.moved_off.borrow_and_update().clone(),
             network,
             neighbours,
+            vip_probes: self.sources.vip_probes.borrow_and_update().clone(),
             conditions: self.sources.conditions.borrow_and_update().values().flatten().cloned().collect(),
             revision: report.applied_revision,
             informed: report.informed,

@@ -306,6 +306,7 @@ fn a_withdrawn_node_says_of_every_vip_that_it_has_and_takes_none_of_them() {
         moved_off: Default::default(),
         network: None,
         neighbours: Default::default(),
+        vip_probes: Default::default(),
         conditions: Vec::new(),
         revision: 3,
         informed: true,

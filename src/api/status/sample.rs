@@ -162,6 +162,7 @@ pub(crate) fn status() -> Status {
             vrrp: None,
         }],
         services: vec![ServiceStatus {
+            vip_probe: None,
             name: name("http"),
             vip: name("web"),
             listens: "tcp port 80".to_owned(),

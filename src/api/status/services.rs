@@ -43,6 +43,37 @@ pub struct ServiceStatus {
     pub check: Option<String>,
     /// Its servers, by name.
     pub servers: Vec<ServerStatus>,
+    /// The result of probing it through its VIP. `None` from agents that do not probe.
+    #[serde(default)]
+    pub vip_probe: Option<VipProbeStatus>,
+}
+
+/// The result of probing a service through its VIP.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct VipProbeStatus {
+    /// The result.
+    pub state: VipProbeState,
+    /// The members that it comes from.
+    pub probers: Vec<NodeName>,
+    /// Why it fails, or why nobody probes it.
+    pub reason: Option<String>,
+}
+
+/// See [`VipProbeStatus`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum VipProbeState {
+    /// The probe passes.
+    Passing,
+    /// It fails, and so do clients.
+    Failing,
+    /// It fails, but clients may be served.
+    Doubtful,
+    /// Nobody probes the service.
+    Unprobed,
+    /// There is no result for the current holder yet.
+    #[serde(other)]
+    Unknown,
 }
 
 /// Whether a server gets new connections.

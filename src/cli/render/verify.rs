@@ -23,6 +23,9 @@ pub(in crate::cli) fn verification(found: &Verification, palette: Palette) -> St
     for (node, left_out) in &found.left_out {
         let _ = writeln!(out, "{node} has not asked {left_out} of the real servers: there are too many for one look");
     }
+    for (service, why) in &found.unprobed {
+        let _ = writeln!(out, "service {service} was not probed through its VIP: {}", clean(why));
+    }
     let (checks, nodes) = (found.looked.values().sum::<usize>(), join(&mut found.looked.keys().map(ToString::to_string)));
     let result = match found.problems.len() {
         0 => palette.paint(Tone::Good, "all is as it should be"),
@@ -43,9 +46,10 @@ mod tests {
         let finding = Finding { on: "r1".to_owned(), what: "it is silent".to_owned(), fix: "wake it".to_owned() };
         let problems = vec![Problem { finding, seen_by: [name("d1"), name("d2")].into() }];
         let looked = [(name("d1"), 4), (name("d2"), 5)].into();
+        let unprobed = [(name("dns"), "it is off".to_owned())].into();
         let plain = Palette { colours: false };
-        let told = verification(&Verification { looked, problems, left_out: [(name("d1"), 3)].into() }, plain);
-        let left_out = "d1 has not asked 3 of the real servers: there are too many for one look";
+        let told = verification(&Verification { looked, problems, left_out: [(name("d1"), 3)].into(), unprobed }, plain);
+        let left_out = "d1 has not asked 3 of the real servers: there are too many for one look\nservice dns was not probed through its VIP: it is off";
         assert_eq!(
             told,
             format!("r1: it is silent\n  fix: wake it\n  seen by d1, d2\n{left_out}\n1 problem: 9 checks by d1, d2\n")

@@ -48,6 +48,7 @@ prop_compose! {
             moved_off: moved_off.into_iter().map(|vip| vip.parse().unwrap()).collect(),
             network: interfaces.map(|interfaces| NodeNetwork { interfaces, ..NodeNetwork::default() }),
             neighbours: NeighbourReport::default(),
+            vip_probes: Default::default(),
             conditions: Vec::new(),
             facts: facts(),
             observations: observations.into_iter().map(|(on, (i, reason, weight, since_unix_ms, fingerprint))| {
@@ -71,9 +72,9 @@ proptest! {
     fn a_word_is_heard_as_it_was_said(word in some_word()) {
         let (entries, too_long) = entries(&word);
         prop_assert!(too_long.is_empty());
-        let NodeState { facts, observations, found_up, in_place, holding, obstacles, less_fit, moved_off, network, neighbours, conditions, revision, informed } = word;
+        let NodeState { facts, observations, found_up, in_place, holding, obstacles, less_fit, moved_off, network, neighbours, vip_probes, conditions, revision, informed } = word;
         let facts = Some(facts);
-        let view = NodeView { live: true, returns: 0, facts, observations: observations.into(), found_up: found_up.into(), numbering: None, in_place, holding, obstacles, less_fit, moved_off, network, neighbours, conditions, revision, informed, is_overgrown: false };
+        let view = NodeView { live: true, returns: 0, facts, observations: observations.into(), found_up: found_up.into(), numbering: None, in_place, holding, obstacles, less_fit, moved_off, network, neighbours, vip_probes, conditions, revision, informed, is_overgrown: false };
         prop_assert_eq!(read_all(&entries), Heard { view, junk: None });
     }
 
@@ -151,6 +152,7 @@ fn a_value_beyond_the_bound_is_not_published() {
         moved_off: Default::default(),
         network: None,
         neighbours: NeighbourReport::default(),
+        vip_probes: Default::default(),
         conditions: Vec::new(),
         revision: 3,
         informed: false,

@@ -55,6 +55,7 @@ fn word(addr: SocketAddr, revision: u64) -> NodeState {
         moved_off: Default::default(),
         network: None,
         neighbours: Default::default(),
+        vip_probes: Default::default(),
         conditions: Vec::new(),
         revision,
         informed: false,

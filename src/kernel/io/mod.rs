@@ -29,4 +29,5 @@ pub mod virtual_links;
 pub use ipvs::{Filled, connections_to, load_modules};
 pub(crate) use ipvs::{Ipvs, connections};
 pub use linux::{Linux, capabilities};
+pub use nft::probe_bypass;
 pub use settings::ipvs_sysctls;

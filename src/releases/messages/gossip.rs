@@ -91,6 +91,7 @@ fn rewrite(entries: &Entries) -> Result<Entries, String> {
         moved_off: view.moved_off,
         network: view.network,
         neighbours: view.neighbours,
+        vip_probes: view.vip_probes,
         conditions: view.conditions,
         revision: view.revision,
         informed: view.informed,

@@ -4,6 +4,7 @@ pub mod accept;
 pub mod batch;
 mod fields;
 mod keys;
+pub mod probe_bypass;
 pub mod reply;
 pub mod segments;
 mod socket;

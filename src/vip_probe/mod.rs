@@ -1,0 +1,30 @@
+//! Probes each service through its VIP, as a client would, and moves the VIP off a director that
+//! fails to forward. docs/vip-probes.md describes the behaviour.
+//!
+//! | step | pure | I/O |
+//! |---|---|---|
+//! | choose the probers, and the probe of each service | `probers`, `plan`, `route` | |
+//! | probe, and confirm a failure | `diagnosis`, `tracker` | `io/`, `task/prober` |
+//! | look for real clients on the active director | `clients` | `task/holder` |
+//! | combine all nodes' reports | `roster`, `outcome` | |
+//! | lower a director's fitness | `suspicion` | `task/holder` |
+
+mod clients;
+mod diagnosis;
+#[cfg(test)]
+pub mod fixture;
+mod io;
+mod outcome;
+mod plan;
+mod probers;
+mod roster;
+mod route;
+mod suspicion;
+mod task;
+mod tracker;
+
+pub use diagnosis::Conclusion;
+pub use outcome::{Doubt, Outcome, Outcomes, Trouble, is_quiet};
+pub use plan::{Occasion, Unprobed, healthy_servers};
+pub use roster::Rosters;
+pub use task::{ProbeInputs, Probed, VipProber, run_holder, run_prober};
