@@ -5,6 +5,7 @@
 //! ignores the batches that were interrupted.
 
 use anyhow::{Context, Result, ensure};
+use lvs_agent::clock::{BootClock, Clock};
 use rustix::net::{
     AddressFamily, MMsgHdr, SendAncillaryBuffer, SendFlags, SocketType, addr::SocketAddrArg, ipproto, sendmmsg, socket,
 };
@@ -12,7 +13,7 @@ use std::{
     io::IoSlice,
     net::{Ipv4Addr, SocketAddrV4},
     os::fd::OwnedFd,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 const BATCH: u32 = 250;
@@ -68,9 +69,9 @@ fn send_batch(socket: &OwnedFd, target: SocketAddrV4, numbers: impl Iterator<Ite
     let address = target.as_any();
     let mut messages: Vec<MMsgHdr<'_>> =
         slices.iter().zip(&mut controls).map(|(slice, control)| MMsgHdr::new_with_addr(&address, slice, control)).collect();
-    let begun = Instant::now();
+    let begun = BootClock.now();
     let sent = sendmmsg(socket, &mut messages, SendFlags::empty()).context("send a batch")?;
-    let took = begun.elapsed();
+    let took = BootClock.now() - begun;
     ensure!(sent == packets.len(), "the kernel took {sent} of {} datagrams", packets.len());
     Ok(took)
 }
