@@ -260,6 +260,7 @@ impl FanOut {
             heard_verdicts: heard_verdicts.clone().unwrap_or_default(),
             is_leaderless: heard_verdicts.is_some(),
             ownership: ownership.clone(),
+            in_transit: BTreeSet::new(),
             kept_whole,
             in_grace: self.path_grace.servers(),
             sync_interface: projections::sync_interface(&state, &self.config),

@@ -1,6 +1,7 @@
 //! Answers other members' questions about this machine, and asks them about theirs; hands VIPs over that they want elsewhere, and has IPVS count anew.
 
 use super::{
+    handover::{Handovers, message::Handover, table_addresses},
     own_counters_task::{ZeroCounters, zero},
     own_vips_task::{MoveVip, OwnVips, VipMoved},
 };
@@ -65,6 +66,7 @@ pub struct Machine {
     pub handed_over: watch::Receiver<HandedOver>,
     pub vips: OwnVips,
     pub vip_prober: VipProber,
+    pub handovers: Handovers,
     pub conditions: ConditionBoard,
 }
 
@@ -94,7 +96,7 @@ impl Machine {
             }
             Question::Connections => {
                 // Whoever asked waits no longer, and others have questions, too.
-                let listed = timeout(CONNECTIONS_WITHIN, connections_to(self.held_vips())).await;
+                let listed = timeout(CONNECTIONS_WITHIN, connections_to(self.held_vips(), CONNECTIONS_WITHIN)).await;
                 let connections = listed.map_err(|_| "its kernel takes too long to list its connections".to_owned())?;
                 let connections = connections.map_err(|error| with_sources(&error))?;
                 let packed = blocking(move || PackedConnections::of(&connections)).await;
@@ -114,14 +116,7 @@ impl Machine {
 
     fn held_vips(&self) -> BTreeSet<IpAddr> {
         let (state, view) = (self.state.borrow(), self.view.borrow());
-        state
-            .rules
-            .vips
-            .values()
-            .filter(|group| view.holds(&self.me, &group.name))
-            .flat_map(|group| &group.addresses)
-            .copied()
-            .collect()
+        table_addresses(&state, &state.rules.vips.keys().filter(|group| view.holds(&self.me, group)).cloned().collect())
     }
 
     async fn let_go(&self, order: MoveVip) -> Result<VipMoved, String> {
@@ -220,6 +215,11 @@ pub async fn run(machine: Machine, inbox: VisitInbox, shutdown: CancellationToke
             let answer = if visit.question.topic == Topic::SwitchOver {
                 match visit.question.read::<MoveVip>() {
                     Ok(order) => AnswerFrame::to::<MoveVip>(&machine.let_go(order).await),
+                    Err(reply) => reply,
+                }
+            } else if visit.question.topic == Topic::Handover {
+                match visit.question.read::<Handover>() {
+                    Ok(request) => AnswerFrame::to::<Handover>(&machine.handovers.answer(request).await),
                     Err(reply) => reply,
                 }
             } else if visit.question.topic == Topic::ZeroCounters {

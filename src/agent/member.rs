@@ -5,6 +5,7 @@ mod status;
 
 use super::{
     event_task::history,
+    handover::Handovers,
     machine_task::Machine,
     member_error::MemberError,
     own_counters_task::ZeroCounters,
@@ -193,6 +194,11 @@ impl Member {
     /// Has a member hand a VIP group over, or this node.
     pub async fn hand_over(&self, node: &NodeName, id: NodeId, order: MoveVip) -> Result<VipMoved, String> {
         self.machine.hand_over(self.raft(), (node, id), order).await
+    }
+
+    /// Copies connections for moves.
+    pub fn handovers(&self) -> &Handovers {
+        &self.machine.handovers
     }
 
     /// Starts everything. When it returns, the guard knows who this node is and what the disk says of the membership.

@@ -28,6 +28,10 @@ pub async fn change(
         return Err(AdminError::Invalid(format!("no node is called {node}: `lvs-agent node list` has their names")));
     }
     let moves = if on { empty(member, &node, force).await? } else { Vec::new() };
+    if on {
+        // Groups under VRRP are still there, and go with the change.
+        member.handovers().prepare_successors(&node).await;
+    }
     let at_unix_s = BootClock.unix_now().as_secs();
     let made = member.change(Command::NodeMaintenance { name: node.clone(), on, force, at_unix_s }).await?;
     tracing::info!(%node, on, "maintenance of a node changed by an administrator");

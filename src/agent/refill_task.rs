@@ -4,7 +4,10 @@
 use super::{hearings::Hearings, machine_task::Machine};
 use crate::{
     base::errors::with_sources,
-    kernel::io::{Filled, Ipvs},
+    kernel::{
+        Intake,
+        io::{Filled, Ipvs},
+    },
     model::{NodeId, NodeName},
     raft::RaftNode,
     reconcile::{Decision, OutReason, Presence, ReconcileReport},
@@ -125,7 +128,7 @@ impl Refill {
         // After a start, services have no servers before gossip has told of them, and IPVS takes in no connection to a server that it does not have.
         let mut report = self.report.clone();
         let _ = timeout(SERVERS_WITHIN, report.wait_for(|report| !report.decisions.iter().any(is_awaited))).await;
-        ipvs.lock().await.take_in(connections).await.map_err(|error| with_sources(&error))
+        ipvs.lock().await.take_in(connections, Intake::Refill).await.map_err(|error| with_sources(&error))
     }
 }
 

@@ -83,6 +83,7 @@ impl Relocation {
 
     async fn take(&self, wanted: &Move, state: &ClusterState) -> Result<(), String> {
         let from = state.nodes.get(&wanted.from).ok_or("its holder is no member any more")?;
+        self.machine.handovers.prepare(&from.name, &self.machine.me, [wanted.group.clone()].into()).await;
         let order = MoveVip { group: wanted.group.clone(), to: self.raft.id(), by_hand: false };
         self.machine.hand_over(&self.raft, (&from.name, from.id), order).await?;
         Ok(())

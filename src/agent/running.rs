@@ -1,6 +1,7 @@
 //! A member's tasks, once they run: until the worker is told to stop, the node leaves, or something ends that must not.
 
 use super::{
+    handover::{self, Handovers},
     member_error::MemberError,
     orders::{self, Inside, Order},
     projections, recovery_task,
@@ -85,6 +86,7 @@ pub struct Running {
     pub(super) renew_now: Arc<Notify>,
     /// A log that is to replace this node's; see `replica_task`.
     pub(super) replacements: mpsc::Receiver<Replacement>,
+    pub(super) handovers: Handovers,
     /// See [`Wires::ending`](super::wires::Wires::ending).
     pub(super) ending: CancellationToken,
     pub(super) shutdown: CancellationToken,
@@ -108,7 +110,10 @@ impl Running {
             // All arms are cancel-safe: a fault stays, and so does an order that is not taken. Where Raft ended, others may have ended because of it.
             let order = tokio::select! {
                 biased;
-                () = stop.cancelled() => break Ok(Ended::Stopped),
+                () = stop.cancelled() => {
+                    self.stop().await;
+                    return Ok(Ended::Stopped);
+                }
                 fault = self.cluster.raft().failed() => break Err(fault.into()),
                 fault = self.tasks.failed() => break Err(fault.into()),
                 Some(replacement) = self.replacements.recv() => {
@@ -158,6 +163,18 @@ impl Running {
         ended
     }
 
+    /// When the whole agent ends, the VIPs have just moved, and their new holders need this table.
+    async fn stop(&self) {
+        let is_ending = self.ending.is_cancelled() && !*self.withdrawn.borrow();
+        if is_ending {
+            self.handovers.linger().await;
+        }
+        self.stop_tasks().await;
+        if is_ending {
+            handover::after_stop(&self.handovers, &self.config.data_dir).await;
+        }
+    }
+
     /// Takes on the CA that a token names, with a certificate from it; what the state here says of CAs waits until it has caught up.
     async fn refresh(&self, seeds: Vec<SocketAddr>, token: &JoinToken) -> Result<(), AdminError> {
         if self.config.tls.is_some() {
@@ -181,10 +198,12 @@ impl Running {
     async fn withdraw(&mut self) -> Result<WithdrawAnswer, AdminError> {
         let node = self.config.node.clone();
         tracing::info!(%node, "withdrawn by an administrator");
+        self.handovers.prepare_successors(&node).await;
         let is_first = !self.withdrawn.send_replace(true);
         let state = self.cluster.raft().state().borrow().clone();
         let warnings = projections::undirected(&state, &self.view.borrow(), &node).into_iter().collect();
         self.guard.withdraw().await.map_err(|gone| AdminError::Internal(gone.to_string()))?;
+        self.handovers.linger().await;
         if is_first {
             // As for a node that leaves. What directors forward is not to be heard from them.
             tokio::time::sleep(DRAIN).await;
@@ -204,6 +223,7 @@ impl Running {
             self.may_go(alone, confirmed)?;
         }
         if !alone && !force {
+            self.handovers.prepare_successors(&self.config.node).await;
             let gone = if removed {
                 self.cluster.raft().votes_no_more(Instant::now() + CHANGE_DEADLINE).await
             } else {

@@ -3,6 +3,7 @@
 use super::{
     fan_out_task::{FanOut, Sinks, Sources, Told},
     fitness::OwnFitness,
+    handover,
     machine_task::{self, Machine},
     network_task,
     notify_task::Telling,
@@ -12,7 +13,7 @@ use super::{
     relocation_task::Relocation,
     replica_task::ReplicaWatch,
     running::{ReconcileTask, Running},
-    table_load_task, verdict_task,
+    sync_flow_task, table_load_task, verdict_task,
     wires::Wires,
 };
 use crate::{
@@ -90,7 +91,8 @@ impl Parts {
             config, identity, cluster, key_files, renew_now, data_plane, owned, guard, withdrawn, tasks, shutdown, ..
         } = self;
         let (stop, report) = (shutdown.child_token(), wires.report.0);
-        let news = ReconcileNews::new(wires.reconcile.1, cluster.raft().first_state());
+        let news = ReconcileNews::new(wires.reconcile.1, cluster.raft().first_state())
+            .with_transits(wires.handovers.in_transit.subscribe());
         let reconcile = reconcile::run(data_plane, owned, news, report.clone(), BootClock, stop.clone());
         // Nothing is put in place on a node that is out of service.
         let running = (!*withdrawn.borrow()).then(|| tasks.spawn("reconcile", &stop, reconcile));
@@ -107,6 +109,7 @@ impl Parts {
             key_files,
             renew_now,
             replacements,
+            handovers: wires.handovers,
             ending,
             shutdown,
         }
@@ -163,6 +166,12 @@ impl Parts {
         let raft = self.cluster.raft();
         let visits = self.cluster.visits().clone();
         self.run("looking at this machine", |stop| machine_task::run(machine.clone(), visits, stop));
+        let (handovers, ownership, withdrawn) = (wires.handovers.clone(), wires.ownership.clone(), wires.withdrawn.clone());
+        self.run("handovers", |stop| handover::run(handovers.clone(), ownership, withdrawn, stop));
+        self.run("preparing to stop", |stop| {
+            handover::before_stop(handovers, wires.about_to_stop.clone(), self.guard.clone(), stop)
+        });
+        self.run("sync flow", |stop| sync_flow_task::run(machine.clone(), stop));
         let relocation = Relocation { machine: machine.clone(), raft: raft.clone() };
         self.run("relocation", |stop| relocation.run(stop));
         let (report, refilled) = (wires.report.1.clone(), wires.refilled.0.clone());

@@ -32,16 +32,28 @@ pub async fn switch_over(member: &Member, request: SwitchoverRequest) -> Result<
     Ok(SwitchoverAnswer { moves: carry_out(member, moves).await? })
 }
 
-/// One group after the other. It ends with the first that stays where it is. Their connections are counted meanwhile, and no move waits for that.
+/// One group after the other. It ends with the first that stays where it is. Their connections are copied first.
+/// They are counted during the moves, none of which waits for that.
 pub async fn carry_out(member: &Member, moves: Vec<MoveByHand>) -> Result<Vec<MovedGroup>, AdminError> {
+    prepare(member, &moves).await;
     let counting = async { Ok::<_, AdminError>(open_connections(member, &moves).await) };
     let (mut moved, open) = tokio::try_join!(move_all(member, &moves), counting)?;
-    let are_told = member.state().rules.ipvs.sync.is_some();
     for moved in moved.iter_mut().filter(|moved| moved.to.as_ref() != Some(&moved.from)) {
-        moved.connections = moved.to.as_ref().and_then(|to| connections(&open, &moved.group, (&moved.from, to), are_told));
+        moved.connections = moved.to.as_ref().and_then(|to| connections(&open, &moved.group, (&moved.from, to), true));
     }
     confirm(member, &mut moved).await;
     Ok(moved)
+}
+
+/// One copy for all groups that move between the same two directors.
+async fn prepare(member: &Member, moves: &[MoveByHand]) {
+    let mut pairs = BTreeMap::<(&NodeName, &NodeName), BTreeSet<VipName>>::new();
+    for MoveByHand { group, from, to } in moves {
+        if let Some(to) = to.as_ref().filter(|to| *to != from) {
+            pairs.entry((from, to)).or_default().insert(group.clone());
+        }
+    }
+    join_all(pairs.into_iter().map(|((from, to), groups)| member.handovers().prepare(from, to, groups))).await;
 }
 
 /// The director to which a group would go now, and what would become of its connections.
@@ -103,7 +115,7 @@ async fn open_connections(member: &Member, moves: &[MoveByHand]) -> OpenByDirect
     open
 }
 
-/// What becomes of a group's connections between two directors. `are_told`: directors tell each other of connections.
+/// What becomes of a group's connections between two directors. `are_told`: `to` was sent them, by sync or by a copy.
 fn connections(
     open: &OpenByDirector,
     group: &VipName,

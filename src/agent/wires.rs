@@ -1,6 +1,8 @@
 //! The channels between a member's tasks, and what is on them before anything has happened.
 
-use super::{hearings::Hearings, machine_task::Machine, own_vips_task::OwnVips, projections, replica_task::Replica};
+use super::{
+    handover::Handovers, hearings::Hearings, machine_task::Machine, own_vips_task::OwnVips, projections, replica_task::Replica,
+};
 use crate::{
     config::AgentConfig,
     events::{EventLog, HandedOver, Troubles},
@@ -52,6 +54,9 @@ pub struct Wires {
     pub drifts: broadcast::Receiver<AddressDrift>,
     pub withdrawn: watch::Receiver<bool>,
     pub vips: OwnVips,
+    pub handovers: Handovers,
+    /// See [`GuardChannel::about_to_stop`].
+    pub about_to_stop: CancellationToken,
     pub events: EventLog,
     pub vip_probes: Wire<VipProbeReport>,
     pub vip_prober: VipProber,
@@ -103,18 +108,22 @@ impl Wires {
             heard_verdicts: Arc::default(),
             is_leaderless: false,
             ownership: Ownership::new(),
+            in_transit: BTreeSet::new(),
             kept_whole: BTreeSet::new(),
             in_grace: BTreeSet::new(),
             sync_interface: None,
             below_virtual_macs: BTreeSet::new(),
             directors: BTreeMap::new(),
         };
+        let (view, report) = (watch::channel(Arc::default()), watch::channel(ReconcileReport::default()));
         Self {
-            view: watch::channel(Arc::default()),
+            handovers: Handovers::new(config.node.clone(), raft.clone(), view.1.clone(), report.1.clone()),
+            about_to_stop: guard.about_to_stop.clone(),
+            view,
             own: watch::channel(Arc::default()),
             own_services: watch::channel(OwnWords::default()),
             runs_late: watch::channel(false),
-            report: watch::channel(ReconcileReport::default()),
+            report,
             tracks: watch::channel(Arc::default()),
             refilled: watch::channel(Hearings::default()),
             word: watch::channel(Arc::new(word)),
@@ -162,6 +171,7 @@ impl Wires {
             handed_over,
             vips,
             vip_prober: self.vip_prober.clone(),
+            handovers: self.handovers.clone(),
             conditions: self.conditions.clone(),
         }
     }

@@ -53,9 +53,10 @@ pub struct MovedGroup {
 pub struct MovedConnections {
     /// So many are open through the former holder.
     pub open: u64,
-    /// So many of these the new holder knows, which live on; `None`: directors do not tell each other of connections, and all of them break.
+    /// So many of these the new holder knows beforehand. It copies the others after a planned move.
+    /// `None` before a move without `[ipvs.sync]`: a planned move keeps them, a failover does not.
     pub known: Option<u64>,
-    /// So many are just being opened: nobody is told of those.
+    /// So many are in their handshake.
     pub opening: u64,
 }
 

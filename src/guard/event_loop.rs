@@ -23,7 +23,7 @@ use super::{
     leases::{LeaseEvent, Leases, Moment},
     options::GuardOptions,
     other_routers::OtherRouters,
-    protocol::ToWorker,
+    protocol::{PREPARE_STOP, ToWorker},
     report::Report,
     supervisor::{Supervisor, WorkerEvent, WorkerOrder},
     switchover::{Switchover, arp_interest},
@@ -32,7 +32,7 @@ use super::{
 use crate::{
     base::errors::with_sources,
     clock::{BootClock, BootInstant, Clock},
-    model::{Obstacles, Ownership, PublicKey, VipName},
+    model::{Holding, Obstacles, Ownership, PublicKey, VipName},
 };
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -212,8 +212,12 @@ impl EventLoop {
         if self.supervisor.deadline().is_some_and(|deadline| deadline <= now) {
             self.worker_event(WorkerEvent::Tick);
         }
+        if self.stopping.is_some_and(|stopping| now >= stopping.retired_by || !self.supervisor.is_running()) {
+            self.retire_to_stop();
+        }
         let all_retired = self.leases.as_ref().is_none_or(Leases::all_retired);
         if let Some(stopping) = &mut self.stopping
+            && !stopping.is_preparing
             && !stopping.worker_told
             && (all_retired || now >= stopping.retired_by)
         {
@@ -230,8 +234,16 @@ impl EventLoop {
     fn begin_stopping(&mut self) {
         tracing::info!("guard stops");
         self.manager.stopping();
-        self.stopping = Some(Stopping { retired_by: BootClock.now() + RETIRE_LIMIT, worker_told: false });
-        self.lease_event(LeaseEvent::RetireAll);
+        self.stopping = Some(Stopping { is_preparing: true, retired_by: BootClock.now() + PREPARE_STOP, worker_told: false });
+        let holds = self.leases.as_ref().is_some_and(|leases| leases.ownership().values().any(Holding::is_held));
+        if holds && self.greeted && self.not_started.is_none() { self.tell(ToWorker::AboutToStop) } else { self.retire_to_stop() }
+    }
+
+    fn retire_to_stop(&mut self) {
+        if let Some(stopping) = self.stopping.as_mut().filter(|stopping| stopping.is_preparing) {
+            (stopping.is_preparing, stopping.retired_by) = (false, BootClock.now() + RETIRE_LIMIT);
+            self.lease_event(LeaseEvent::RetireAll);
+        }
     }
 
     /// Nothing may be left on an interface, however the loop ended.

@@ -17,7 +17,7 @@ use zeroize::Zeroizing;
 
 /// The version of all that guard, worker and script runner of one node say to each other: raised with every change of it. After an upgrade of the
 /// package the guard that runs starts the program that is on disk by then.
-pub const GUARD_CHANNEL: u32 = 12;
+pub const GUARD_CHANNEL: u32 = 13;
 /// The exit status of a worker whose guard is of another build (`EX_PROTOCOL`, sysexits.h): all that such two can be sure to understand.
 pub const OTHER_BUILD: u8 = 76;
 
@@ -104,6 +104,8 @@ pub enum ToGuard {
     /// An administrator takes the node out of service: release everything, ask for nothing again until this guard ends, and answer
     /// [`ToWorker::Released`]. The node stays a member, so the guard goes on voting.
     Withdraw,
+    /// Answer to [`ToWorker::AboutToStop`]: the other directors have the connections.
+    MayStop,
 }
 
 /// From guard to worker.
@@ -130,6 +132,8 @@ pub enum ToWorker {
     Stop,
     /// The guard was told to reload (SIGHUP): read the files of `[tls]` now.
     Reload,
+    /// The guard gives its VIPs up at [`ToGuard::MayStop`], or after [`PREPARE_STOP`].
+    AboutToStop,
 }
 
 /// How often a worker shows that it lives.
@@ -138,6 +142,8 @@ pub const BEAT: std::time::Duration = std::time::Duration::from_secs(1);
 pub const WORKER_HUNG: std::time::Duration = std::time::Duration::from_secs(8);
 /// How long the guard goes on holding VIPs without a worker.
 pub const WORKER_GRACE: std::time::Duration = std::time::Duration::from_secs(10);
+/// How long a stopping guard keeps its VIPs while other directors copy the connections.
+pub const PREPARE_STOP: std::time::Duration = std::time::Duration::from_secs(3);
 /// How long a worker may take to stop.
 pub const WORKER_STOP: std::time::Duration = std::time::Duration::from_secs(3);
 /// Longest frame, in bytes: all VIP groups of a cluster, each with as many addresses of IPv6 as it may have.

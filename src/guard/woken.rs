@@ -6,7 +6,9 @@ use crate::clock::BootInstant;
 /// Shutting down.
 #[derive(Clone, Copy)]
 pub(super) struct Stopping {
-    /// VIPs are to be handed over by then.
+    /// The VIPs are still held, while other directors copy the connections.
+    pub(super) is_preparing: bool,
+    /// The end of that wait, or else the time by which the VIPs are to be handed over.
     pub(super) retired_by: BootInstant,
     /// They are, and the worker has been told.
     pub(super) worker_told: bool,

@@ -30,5 +30,5 @@ pub use route::{
 pub use state::{Dest, DestKey, Forward, IpvsService, KernelState, ServiceKey, ServiceOptions};
 pub use step::{AddressStep, IpvsStep, RouteStep, SettingStep, Step};
 pub use sync_daemon::{OUTDATED, STOPPED, SyncDaemon};
-pub use sync_message::SyncedConnection;
+pub use sync_message::{Intake, SyncedConnection};
 pub use vip_way::VipWay;

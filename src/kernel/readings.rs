@@ -20,6 +20,9 @@ const MOST_READINGS: u32 = 3;
 const WITHIN: Duration = Duration::from_secs(70);
 /// An answer to another director holds so many, those of IPv6 too. Of others the kernel tells when they carry a packet.
 const MOST_CONNECTIONS: usize = 400_000;
+/// Handshakes are taken only while fewer entries than this were found, so that a SYN flood cannot
+/// crowd out established connections.
+const OPENING_BELOW: usize = 50_000;
 
 /// The connections that were found so far.
 #[derive(Debug, Default)]
@@ -36,6 +39,7 @@ impl Readings {
     pub fn take(&mut self, listed: &Connection) {
         if self.found.len() < MOST_CONNECTIONS
             && let Some(connection) = SyncedConnection::of_listed(listed)
+            && (self.found.len() < OPENING_BELOW || !connection.is_opening())
         {
             self.has_more |= self.found.insert(connection.key(), connection).is_none();
         }

@@ -1,14 +1,15 @@
 //! Connections as directors tell each other of them: the messages of IPVS's sync daemons, version 1 (`net/netfilter/ipvs/ip_vs_sync.c`). Pure.
 
 use super::{
+    family::Family,
     listing::Connection,
     state::{DestKey, Forward, IpvsService, ServiceKey},
 };
 use crate::model::Protocol;
 use serde::{Deserialize, Serialize};
 use std::{
-    collections::BTreeMap,
-    net::{IpAddr, SocketAddr},
+    collections::{BTreeMap, BTreeSet},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
 };
 
 /// Of a message, and of a connection without its addresses.
@@ -25,6 +26,9 @@ const FLAG_INACTIVE: u32 = 0x100;
 /// `IP_VS_CONN_F_TEMPLATE`: it says to which server a client's next connections go.
 const FLAG_TEMPLATE: u32 = 0x1000;
 
+/// `ip_vs_check_template` gives this server port to a template whose server is unavailable.
+const INVALID_PORT: u16 = 0xffff;
+
 /// The states that last, by the kernel's names and numbers. A connection in another one is about to be in one of these, of which the kernel tells, or to end.
 const STATES: [(Protocol, &str, u16); 5] = [
     (Protocol::Tcp, "ESTABLISHED", 1),
@@ -34,10 +38,50 @@ const STATES: [(Protocol, &str, u16); 5] = [
     (Protocol::Sctp, "ESTABLISHED", 8),
 ];
 
+/// The states of a handshake. The kernel does not sync them, but a VIP may move in the middle of one.
+const OPENING: [(Protocol, &str, u16); 7] = [
+    (Protocol::Tcp, "SYN_RECV", 3),
+    (Protocol::Sctp, "INIT1", 1),
+    (Protocol::Sctp, "INIT", 2),
+    (Protocol::Sctp, "C-SENT", 3),
+    (Protocol::Sctp, "C-REPLIED", 4),
+    (Protocol::Sctp, "COOKIE", 6),
+    (Protocol::Sctp, "C-ECHOED", 7),
+];
+
+/// The virtual address under which the kernel keeps the templates of a service by firewall mark.
+pub fn mark_address(mark: u32, family: Family) -> IpAddr {
+    match family {
+        Family::V4 => Ipv4Addr::from_bits(mark).into(),
+        Family::V6 => Ipv6Addr::from_bits(u128::from(mark) << 96).into(),
+    }
+}
+
+/// The part of a sync message that the kernel's list lacks, and that the receiver's tables supply.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Route {
+    /// The destination's forwarding method.
+    pub forward: Forward,
+    /// The service's firewall mark, or 0.
+    pub mark: u32,
+}
+
+/// The occasion for taking in connections.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Intake {
+    /// `[ipvs.sync]` has missed some. Entries that exist here stay.
+    Refill,
+    /// The sender still forwards for these virtual addresses, so its entries replace those here.
+    /// Starts the private daemon if no other runs.
+    BeforeMove(BTreeSet<IpAddr>),
+    /// This director forwards by now, so its entries stay. Starts the private daemon too.
+    AfterMove,
+}
+
 /// A connection that a director has, for another one.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct SyncedConnection {
-    /// Transport protocol.
+    /// Transport protocol. TCP in the template of a service by mark, which has none.
     pub protocol: Protocol,
     /// The client, the virtual service, and the real server. The port of a client is 0 where this says to which server its next connections go.
     pub ends: [SocketAddr; 3],
@@ -52,11 +96,12 @@ pub struct SyncedConnection {
 impl SyncedConnection {
     /// `None`: it is not worth telling, or cannot be told: a persistence engine knows more of it than is listed.
     pub fn of_listed(connection: &Connection) -> Option<Self> {
-        let Connection { protocol, expires_s, state, ends, engine } = connection;
-        let protocol = protocol_of(protocol)?;
+        let Connection { expires_s, state, ends, engine, .. } = connection;
+        let (protocol, ..) = Self::key_of_listed(connection)?;
         let is_template = ends[0].port() == 0;
-        let state = match STATES.iter().find(|(of, name, _)| (*of, *name) == (protocol, state.as_str())) {
-            _ if engine.is_some() => return None,
+        let state = match STATES.iter().chain(&OPENING).find(|(of, name, _)| (*of, *name) == (protocol, state.as_str())) {
+            // A sync message has one family for all three addresses.
+            _ if engine.is_some() || ends[0].is_ipv4() != ends[2].is_ipv4() => return None,
             _ if is_template => u16::from(state == "ASSURED"),
             Some((_, _, number)) => *number,
             None => return None,
@@ -65,14 +110,29 @@ impl SyncedConnection {
         Some(Self { protocol, ends: *ends, state, is_active, expires_s: *expires_s })
     }
 
+    /// The message that makes a listed entry expire in a second, whatever its state.
+    pub fn expiring(connection: &Connection) -> Option<Self> {
+        let (protocol, ends) = (Self::key_of_listed(connection)?.0, connection.ends);
+        let is_expressible = connection.engine.is_none() && ends[0].is_ipv4() == ends[2].is_ipv4();
+        is_expressible.then_some(Self { protocol, ends, state: 0, is_active: false, expires_s: 1 })
+    }
+
+    /// Whether its handshake is incomplete.
+    pub fn is_opening(&self) -> bool {
+        !self.is_template() && OPENING.iter().any(|(protocol, _, state)| (*protocol, *state) == (self.protocol, self.state))
+    }
+
     /// What tells it from others.
     pub fn key(&self) -> (Protocol, SocketAddr, SocketAddr) {
         (self.protocol, self.ends[0], self.ends[1])
     }
 
-    /// The [`key`](Self::key) of one that is listed, also where it is not worth telling; `None`: it is none of these protocols.
+    /// The [`key`](Self::key) of one that is listed, also where it is not worth telling; `None`: it is none of these protocols,
+    /// or a template that the kernel has invalidated, which stays listed beside its replacement.
     pub fn key_of_listed(connection: &Connection) -> Option<(Protocol, SocketAddr, SocketAddr)> {
-        Some((protocol_of(&connection.protocol)?, connection.ends[0], connection.ends[1]))
+        let [client, service, server] = connection.ends;
+        let is_invalidated = client.port() == 0 && server.port() == INVALID_PORT;
+        (!is_invalidated).then_some((protocol_of(&connection.protocol)?, client, service))
     }
 
     /// Whether it says to which server a client's next connections go.
@@ -82,12 +142,24 @@ impl SyncedConnection {
 
     /// How a director with these tables forwards it, and for how many seconds the service remembers a client's server; `None`: it has no such service, or
     /// no such server in it.
-    pub fn forward_by(&self, tables: &BTreeMap<ServiceKey, IpvsService>) -> Option<(Forward, u32)> {
+    ///
+    /// The kernel lists no marks, so a connection goes to the first marked service with its server.
+    pub fn forward_by(&self, tables: &BTreeMap<ServiceKey, IpvsService>) -> Option<(Route, u32)> {
         let [_, service, server] = self.ends;
+        let through = |IpvsService { options, dests }: &IpvsService, mark| {
+            let at_port = |port| dests.get(&DestKey { address: server.ip(), port });
+            Some((Route { forward: at_port(server.port()).or_else(|| at_port(0))?.forward, mark }, options.timeout_s))
+        };
         let of_port = |port| tables.get(&ServiceKey::Address { protocol: self.protocol, address: service.ip(), port });
-        let IpvsService { options, dests } = of_port(service.port()).or_else(|| of_port(0))?;
-        let at_port = |port| dests.get(&DestKey { address: server.ip(), port });
-        Some((at_port(server.port()).or_else(|| at_port(0))?.forward, options.timeout_s))
+        if let Some(found) = of_port(service.port()).or_else(|| of_port(0)) {
+            return through(found, 0);
+        }
+        tables.range(ServiceKey::Mark { mark: 0, family: Family::V4 }..).find_map(|(key, found)| {
+            let ServiceKey::Mark { mark, family } = *key else { return None };
+            let fits =
+                if self.is_template() { mark_address(mark, family) == service.ip() } else { family == Family::of(&service.ip()) };
+            fits.then(|| through(found, mark))?
+        })
     }
 
     fn is_ipv6(&self) -> bool {
@@ -99,8 +171,9 @@ impl SyncedConnection {
     }
 
     /// `struct ip_vs_sync_v4` or `ip_vs_sync_v6`.
-    fn write(&self, forward: Forward, message: &mut Vec<u8>) {
+    fn write(&self, Route { forward, mark }: Route, message: &mut Vec<u8>) {
         let protocol = match self.protocol {
+            _ if self.is_template() && mark != 0 => 0,
             Protocol::Tcp => 6,
             Protocol::Udp => 17,
             Protocol::Sctp => 132,
@@ -117,7 +190,7 @@ impl SyncedConnection {
         message.extend(flags.into_iter().sum::<u32>().to_be_bytes());
         message.extend(self.state.to_be_bytes());
         message.extend(self.ends.iter().flat_map(|end| end.port().to_be_bytes()));
-        message.extend([0; 4]); // no firewall mark
+        message.extend(mark.to_be_bytes());
         message.extend(self.expires_s.to_be_bytes());
         for end in self.ends {
             match end.ip() {
@@ -130,16 +203,21 @@ impl SyncedConnection {
 
 /// By the kernel's name.
 fn protocol_of(name: &str) -> Option<Protocol> {
-    Protocol::ALL.into_iter().find(|known| known.to_string().eq_ignore_ascii_case(name))
+    match name {
+        "TCP" | "IP" => Some(Protocol::Tcp),
+        "UDP" => Some(Protocol::Udp),
+        "SCTP" => Some(Protocol::Sctp),
+        _ => None,
+    }
 }
 
 /// The datagrams, none longer than `max_bytes`, that tell daemons with this id of connections, each with the way that it is forwarded.
-pub fn messages(id: u8, max_bytes: usize, connections: &[(SyncedConnection, Forward)]) -> Vec<Vec<u8>> {
+pub fn messages(id: u8, max_bytes: usize, connections: &[(SyncedConnection, Route)]) -> Vec<Vec<u8>> {
     let mut messages = Vec::new();
     let mut rest = connections;
     while !rest.is_empty() {
         let mut length = HEADER_BYTES;
-        let fits = |(connection, _): &&(SyncedConnection, Forward)| {
+        let fits = |(connection, _): &&(SyncedConnection, Route)| {
             length += connection.length();
             length <= max_bytes
         };
@@ -150,7 +228,7 @@ pub fn messages(id: u8, max_bytes: usize, connections: &[(SyncedConnection, Forw
         let mut message = vec![0, id];
         message.extend(u16::try_from(length).unwrap_or(u16::MAX).to_be_bytes());
         message.extend([u8::try_from(count).unwrap_or(u8::MAX), VERSION, 0, 0]);
-        told.iter().for_each(|(connection, forward)| connection.write(*forward, &mut message));
+        told.iter().for_each(|(connection, route)| connection.write(*route, &mut message));
         messages.push(message);
     }
     messages
@@ -176,13 +254,15 @@ mod tests {
         "UDP 2001:0db8:0000:0000:0000:0000:0000:0009 0FA1 2001:0db8:0000:0000:0000:0000:0000:0100 0035 2001:0db8:0000:0000:0000:0000:0000:0021 0035 UDP             300",
     ];
 
+    const DIRECT: Route = Route { forward: Forward::Direct, mark: 0 };
+
     fn synced(line: &str) -> Option<SyncedConnection> {
         SyncedConnection::of_listed(&line.parse().unwrap())
     }
 
     #[test]
     fn connections_are_told_as_the_kernel_tells_them() {
-        let connections = LISTED.map(|line| (synced(line).unwrap(), Forward::Direct));
+        let connections = LISTED.map(|line| (synced(line).unwrap(), DIRECT));
         let [message] = &messages(7, 1472, &connections)[..] else { panic!("more than one message") };
         let hex: String = message.iter().map(|byte| format!("{byte:02x}")).collect();
         assert_eq!(hex, MESSAGE);
@@ -190,7 +270,7 @@ mod tests {
 
     #[test]
     fn no_message_is_too_long_and_none_is_lost() {
-        let connections = vec![(synced(LISTED[1]).unwrap(), Forward::Masquerade); 1000];
+        let connections = vec![(synced(LISTED[1]).unwrap(), DIRECT); 1000];
         for (max_bytes, count) in [(1472, 25), (65487, 4)] {
             let messages = messages(1, max_bytes, &connections);
             assert!(messages.iter().all(|message| message.len() <= max_bytes));
@@ -201,7 +281,8 @@ mod tests {
     #[test]
     fn what_ends_by_itself_is_not_told() {
         let tcp = |state: &str| synced(&format!("TCP 0A000009 0FA0 0A000064 0050 0A000015 0050 {state} 60"));
-        assert_eq!(["SYN_RECV", "TIME_WAIT", "CLOSE"].map(tcp), [None, None, None]);
+        assert_eq!(["TIME_WAIT", "CLOSE"].map(tcp), [None, None]);
+        assert_eq!(["SYN_RECV", "FIN_WAIT"].map(|state| tcp(state).unwrap().is_opening()), [true, false]);
         let closed = LISTED[1].replace("ESTABLISHED", "CLOSE").parse().unwrap();
         let key = SyncedConnection::key_of_listed(&closed);
         assert_eq!(key, synced(LISTED[1]).map(|connection| connection.key()), "it is known to be there nevertheless");
@@ -221,7 +302,31 @@ mod tests {
         };
         assert_eq!(
             [with(80, 80), with(0, 0), with(80, 81), with(81, 80)],
-            [Some((Forward::Direct, 360)), Some((Forward::Direct, 360)), None, None]
+            [Some((DIRECT, 360)), Some((DIRECT, 360)), None, None]
         );
+    }
+
+    #[test]
+    fn entries_of_a_marked_service_get_its_mark() {
+        let service = || {
+            let dest = (DestKey { address: [10, 0, 0, 21].into(), port: 0 }, Dest::plain(Weight(1), ForwardMethod::Dr));
+            IpvsService { options: ServiceOptions::plain(&Scheduler::Rr, Family::V4), dests: [dest].into() }
+        };
+        let tables = [7, 9].map(|mark| (ServiceKey::Mark { mark, family: Family::V4 }, service())).into();
+        let template = synced("IP 0A000009 0000 00000009 0000 0A000015 0000 ASSURED 300").unwrap();
+        let route = |connection: &SyncedConnection| connection.forward_by(&tables).unwrap().0;
+        assert_eq!([route(&synced(LISTED[1]).unwrap()).mark, route(&template).mark], [7, 9]);
+        let message = messages(1, 1472, &[(template.clone(), route(&template))]).remove(0);
+        assert_eq!((message[9], &message[24..28]), (0, &[0, 0, 0, 9][..]), "protocol and mark");
+    }
+
+    #[test]
+    fn invalidated_template_is_left_out() {
+        assert_eq!(synced("TCP 0A000009 0000 0A000064 0050 0A000015 FFFF ASSURED 300"), None);
+    }
+
+    #[test]
+    fn server_of_another_family_is_left_out() {
+        assert_eq!(synced("TCP 0A000009 0FA0 0A000064 0050 2001:0db8:0000:0000:0000:0000:0000:0021 0050 ESTABLISHED 900"), None);
     }
 }

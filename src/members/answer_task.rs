@@ -55,6 +55,7 @@ impl ClusterMember {
             | Topic::SwitchOver
             | Topic::State
             | Topic::Locate
+            | Topic::Handover
             | Topic::ZeroCounters => Err(AnswerFrame::Failed("only members may ask that".to_owned())),
         }
     }
@@ -87,10 +88,12 @@ impl ClusterMember {
             Topic::Locate => Ok(AnswerFrame::to::<Locate>(&self.answer_locate(id, question.read()?))),
             Topic::Parcel => take_parcel(self.parcels(), id, question),
             Topic::Machine => Ok(self.visits().ask(question.clone()).await),
-            Topic::SwitchOver | Topic::ZeroCounters if matches!(status, PeerStatus::Member { director: true, .. }) => {
+            Topic::SwitchOver | Topic::ZeroCounters | Topic::Handover
+                if matches!(status, PeerStatus::Member { director: true, .. }) =>
+            {
                 Ok(self.visits().ask(question.clone()).await)
             }
-            Topic::SwitchOver => Err(AnswerFrame::Failed("only directors move vips".to_owned())),
+            Topic::SwitchOver | Topic::Handover => Err(AnswerFrame::Failed("only directors move vips".to_owned())),
             Topic::ZeroCounters => Err(AnswerFrame::Failed("only directors zero counters".to_owned())),
             Topic::Raft | Topic::Propose | Topic::Voters | Topic::State => {
                 Err(AnswerFrame::Failed("this node's raft does not answer that".to_owned()))

@@ -53,6 +53,8 @@ pub enum Topic {
     State,
     /// Between members without a leader: where the sender and the voters listen now.
     Locate,
+    /// Between directors: the connections of VIP groups that move.
+    Handover,
 }
 
 impl Topic {
@@ -65,7 +67,7 @@ impl Topic {
     pub fn answer_limit(self) -> usize {
         match self {
             Topic::Join => MAX_JOINED_BYTES,
-            Topic::Machine => MAX_MACHINE_BYTES,
+            Topic::Machine | Topic::Handover => MAX_MACHINE_BYTES,
             Topic::State => MAX_QUESTION_BYTES,
             Topic::Raft
             | Topic::Propose

@@ -49,6 +49,7 @@ impl RaftNode {
             | Topic::Machine
             | Topic::SwitchOver
             | Topic::Locate
+            | Topic::Handover
             | Topic::ZeroCounters => return None,
         };
         Some(read.unwrap_or_else(|reply| reply))

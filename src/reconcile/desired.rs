@@ -114,7 +114,7 @@ fn desired<'a>(input: &DesiredInput<'_>, parts: impl Iterator<Item = &'a Part>) 
         desired.settings.extend(input.below_virtual_macs.iter().flat_map(|interface| silent_below(interface)));
     }
     // Without services there are no connections.
-    if directs && !desired.services.is_empty() {
+    if directs && !desired.services.is_empty() && !is_only_in_transit(input) {
         desired.settings.extend(synchronised(input));
     }
     let chosen: Vec<Setting> = if directs { chosen_settings(input) } else { Vec::new() };
@@ -250,9 +250,19 @@ fn belongs_here(input: &DesiredInput<'_>, service: &Service, key: &ServiceKey) -
     }
     match input.ownership.get(&service.vip) {
         Some(Holding::Held { .. } | Holding::Fallback { .. } | Holding::Master { .. }) => true,
-        Some(Holding::Backup { .. } | Holding::NotHeld) => false,
+        Some(Holding::Backup { .. } | Holding::NotHeld) => input.in_transit.contains(&service.vip),
         None => input.in_kernel(key).is_some(),
     }
+}
+
+/// Whether this director has services only for the moment of a move. Sync daemons that started now
+/// would make it less fit just as it takes the VIP.
+fn is_only_in_transit(input: &DesiredInput<'_>) -> bool {
+    let is_passing = |service: &Service| {
+        served_here(input, service).any(|own| own.forward.needs_vip())
+            && input.ownership.get(&service.vip).is_some_and(|holding| !holding.is_held())
+    };
+    !input.in_transit.is_empty() && input.state.rules.services.values().all(|service| is_passing(service))
 }
 
 fn with_sorry_server(service: &Service) -> impl Iterator<Item = &RealServer> + Clone {

@@ -162,6 +162,7 @@ pub fn director() -> ReconcileInputs {
         heard_verdicts: Arc::default(),
         is_leaderless: false,
         ownership: [].into(),
+        in_transit: [].into(),
         kept_whole: [].into(),
         in_grace: [].into(),
         sync_interface: None,

@@ -77,6 +77,9 @@ pub struct ReconcileInputs {
     pub is_leaderless: bool,
     /// Which VIP groups this node holds, as its guard says. Absent means unknown.
     pub ownership: Ownership,
+    /// The groups whose services this director has in IPVS although it is one of their servers and
+    /// may not hold them: connections are being copied, and nftables keeps their packets from IPVS.
+    pub in_transit: BTreeSet<VipName>,
     /// The pools that stay whole whatever this node observes, because it alone does not reach most of their servers, and another director is to take
     /// their VIP.
     pub kept_whole: BTreeSet<ServiceName>,

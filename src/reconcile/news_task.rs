@@ -1,8 +1,12 @@
 //! What is new for reconciling: the replicated state itself, and what the fan-out makes of it and of all else, which takes longer.
 
 use super::ReconcileInputs;
-use crate::{base::shared::Shared, model::Service, rules::ClusterState};
-use std::{sync::Arc, time::Duration};
+use crate::{
+    base::shared::Shared,
+    model::{Service, VipName},
+    rules::ClusterState,
+};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::{
     sync::watch::{self, error::RecvError},
     time::timeout,
@@ -16,6 +20,7 @@ const PASSED_ON_WITHIN: Duration = Duration::from_millis(500);
 pub struct ReconcileNews {
     inputs: watch::Receiver<ReconcileInputs>,
     state: watch::Receiver<Arc<ClusterState>>,
+    in_transit: watch::Receiver<BTreeSet<VipName>>,
     /// The state that was taken last.
     taken: Arc<ClusterState>,
 }
@@ -24,12 +29,22 @@ impl ReconcileNews {
     /// `inputs` come from the fan-out. `state` is the replicated state, and no older than that of the inputs.
     pub fn new(inputs: watch::Receiver<ReconcileInputs>, state: watch::Receiver<Arc<ClusterState>>) -> Self {
         let taken = inputs.borrow().state.clone();
-        Self { inputs, state, taken }
+        Self { inputs, state, in_transit: watch::channel(BTreeSet::new()).1, taken }
+    }
+
+    /// Sets the source of [`ReconcileInputs::in_transit`], which does not pass the fan-out.
+    pub fn with_transits(self, in_transit: watch::Receiver<BTreeSet<VipName>>) -> Self {
+        Self { in_transit, ..self }
     }
 
     /// The inputs, with the newest state. A state that the guard is to hear of first is waited for, until the fan-out has told both. Cancel-safe.
     pub(super) async fn take(&mut self) -> ReconcileInputs {
-        let Self { inputs, state, taken } = self;
+        let inputs = self.take_passed_on().await;
+        ReconcileInputs { in_transit: self.in_transit.borrow_and_update().clone(), ..inputs }
+    }
+
+    async fn take_passed_on(&mut self) -> ReconcileInputs {
+        let Self { inputs, state, taken, .. } = self;
         let mut newest = state.borrow().clone();
         let passed_on = inputs.wait_for(|inputs| {
             // It may have changed again meanwhile.
@@ -57,6 +72,7 @@ impl ReconcileNews {
             changed = self.inputs.changed() => changed,
             // Raft may end first.
             Ok(()) = self.state.changed() => Ok(()),
+            Ok(()) = self.in_transit.changed() => Ok(()),
         }
     }
 

@@ -7,6 +7,7 @@ mod gossip;
 mod raft;
 mod signed;
 
+use crate::{agent::handover::message::Handover, members::Locate, raft::message::FetchState};
 use crate::{
     agent::{own_counters_task::ZeroCounters, own_vips_task::MoveVip},
     guard::clock_rates::ClockStamp,
@@ -22,7 +23,6 @@ use crate::{
     verify,
     vip::LeaseMessage,
 };
-use crate::{members::Locate, raft::message::FetchState};
 use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::Value;
@@ -77,6 +77,7 @@ pub fn kinds() -> Vec<Kind> {
     // Its response holds a snapshot with its metadata, whose bytes the Raft kinds cover.
     kinds.push(generated::<FetchState>("state-request"));
     kinds.extend(topic::<Locate>("locate"));
+    kinds.extend(topic::<Handover>("handover"));
     kinds.extend(raft::kinds());
     kinds.extend(gossip::kinds());
     kinds.extend(signed::kinds());

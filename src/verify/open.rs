@@ -17,14 +17,14 @@ const SAMPLED: usize = 8192;
 /// and so many of each at least.
 const LEAST_SAMPLED: usize = 64;
 /// What the names of states begin with in which a connection of TCP or SCTP is being opened (`net/netfilter/ipvs/ip_vs_proto_tcp.c`, `ip_vs_proto_sctp.c`).
-const OPENING: [&str; 3] = ["SYN", "INIT", "COOKIE"];
+const OPENING: [&str; 4] = ["SYN", "INIT", "COOKIE", "C-"];
 
 /// What a director has of the connections to one VIP group.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct OpenConnections {
     /// So many are established.
     pub open: u64,
-    /// So many are being opened: the kernel does not tell other directors of them yet.
+    /// So many are being opened: the kernel does not sync them yet.
     pub opening: u64,
     /// Numbers that stand for those that are established; of many, those with the lowest numbers.
     sample: BTreeSet<u64>,
@@ -133,6 +133,6 @@ mod tests {
             let counted = counted([1000, 1001, 0], state);
             (counted.open, counted.opening)
         };
-        assert_eq!(["SYN_RECV", "COOKIE_ECHOED", "FIN_WAIT", "ESTABLISHED"].map(counts), [(0, 2), (0, 2), (0, 0), (2, 0)]);
+        assert_eq!(["SYN_RECV", "C-ECHOED", "FIN_WAIT", "ESTABLISHED"].map(counts), [(0, 2), (0, 2), (0, 0), (2, 0)]);
     }
 }

@@ -62,6 +62,7 @@ async fn a_judge_of_servers_that_ends_by_itself_ends_the_member_which_says_so() 
     tasks.spawn("verdicts", &shutdown, judge);
     let report = watch::channel(ReconcileReport::default()).0;
     let running = Running {
+        handovers: Handovers::new(config.node.clone(), cluster.raft().clone(), view.clone(), report.subscribe()),
         replacements: mpsc::channel(1).1,
         config,
         identity,

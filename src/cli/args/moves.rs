@@ -74,8 +74,7 @@ takes the VIP off only when that one has offered to, and hands the lease over. T
 `preempt` goes back once the former director has been out of service and is well again.
 
 The outage that is told is what the former holder has seen on the VIP's network: from when it began to take the addresses off until it heard the new holder announce one of \
-them. Connections that are open through the former holder break, unless directors tell each other of them ([ipvs.sync] in the cluster file): then it is told how many \
-of them the new holder knows.
+them. Open connections are copied to the new holder and survive, except those through `source_nat`. The report counts them.
 
 A group that is held by VRRP goes to the router of the next lower priority, and comes back after half a minute where `preempt` is on. Where no other director is there to follow, \
 but a keepalived for example, say --force: if nobody follows after all, the holder has the group again after three intervals.

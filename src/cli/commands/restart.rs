@@ -5,7 +5,7 @@ mod service;
 
 use super::print_json;
 use crate::{
-    api::{Client, ClientError, Status, Version},
+    api::{Client, ClientError, Status, SwitchoverRequest, Version},
     cli::{
         CommandFailure, Exit,
         args::RestartArgs,
@@ -18,6 +18,8 @@ use tokio::time::{Instant, sleep};
 
 /// How often the agent is asked.
 const POLL: Duration = Duration::from_millis(250);
+/// A new holder has copied the former holder's connections within this time, unless they are many.
+const COPIED_WITHIN: Duration = Duration::from_secs(1);
 /// HTTP status of an agent that knows no such request.
 const UNKNOWN: u16 = 404;
 
@@ -40,6 +42,8 @@ pub(super) async fn run(client: &Client, data_dir: &Path, args: &RestartArgs) ->
         Ok(()) => {
             if restart.replaced {
                 restart.wait_until_spared().await?;
+            } else {
+                restart.move_vips().await;
             }
             restart.restart_guard().await?;
         }
@@ -138,6 +142,21 @@ impl Restart<'_> {
             return Err(CommandFailure::new(Exit::Failed, line));
         }
         Ok(())
+    }
+
+    /// An older agent ends with its VIPs, before their new holders can ask for its connections.
+    /// Where the move fails, the guard still gives the VIPs up when it stops.
+    async fn move_vips(&mut self) {
+        let Ok(status) = self.client.status().await else { return };
+        let held = status.vips.iter().filter(|vip| vip.holder.as_ref() == Some(&status.this)).count();
+        if held == 0 || status.services.is_empty() {
+            return;
+        }
+        self.progress.step("moving the VIPs to other directors");
+        match self.client.switch_over(&SwitchoverRequest { group: None, to: None, force: false }, held).await {
+            Ok(_) => sleep(COPIED_WITHIN).await,
+            Err(error) => self.progress.step(&format!("the VIPs move when the agent stops: {error}")),
+        }
     }
 
     async fn restart_guard(&mut self) -> Result<(), CommandFailure> {

@@ -37,9 +37,9 @@ pub(super) fn carried(MovedConnections { open, known, opening }: MovedConnection
     let opened = match known {
         _ if open == 0 => None,
         Some(known) => Some(format!("{known} of {open} open connections are known to {to}")),
-        None => Some(format!(
-            "{open} open connections break when it moves, since directors do not tell each other of them ([ipvs.sync])"
-        )),
+        None => {
+            Some(format!("{open} open connections: a planned move keeps them, a failover resets them unless [ipvs.sync] is set"))
+        }
     };
     let opening = (opening > 0).then(|| format!("{opening} were just being opened"));
     let said = opened.into_iter().chain(opening).collect::<Vec<_>>().join(", and ");
@@ -82,7 +82,7 @@ mod tests {
             said(820, Some(818), 3).as_deref(),
             Some("818 of 820 open connections are known to d2, and 3 were just being opened")
         );
-        assert!(said(820, None, 0).unwrap().starts_with("820 open connections break when it moves, since directors"));
+        assert!(said(820, None, 0).unwrap().starts_with("820 open connections: a planned move keeps them, a failover"));
         assert_eq!([said(0, None, 0), said(0, Some(0), 2)], [None, Some("2 were just being opened".to_owned())]);
     }
 }

@@ -40,6 +40,7 @@ impl EventLoop {
             ToGuard::Ready(ready) => self.lease_event(LeaseEvent::Ready(ready)),
             ToGuard::Fitness(fitness) => self.lease_event(LeaseEvent::Fitness(fitness)),
             ToGuard::SwitchOver { group, to } => self.switch_over(group, to),
+            ToGuard::MayStop => self.retire_to_stop(),
             ToGuard::Leave => {
                 tracing::info!("node leaves the cluster");
                 (self.leaving, self.withdrawn) = (true, false);

@@ -81,6 +81,8 @@ pub struct GuardChannel {
     pub stop: CancellationToken,
     /// Fires just before `stop` where the whole agent ends: the guard holds nothing any more. Not where the worker alone ends.
     pub ending: CancellationToken,
+    /// Fires when the guard is to stop and still holds VIPs; see [`GuardHandle::may_stop`].
+    pub about_to_stop: CancellationToken,
     /// Wakes when files that somebody else looks after are to be read now.
     pub reload: Arc<Notify>,
 }
@@ -121,7 +123,7 @@ impl GuardChannel {
         let (no_fence_in, no_fence) = watch::channel(None);
         let (switched_over_in, switched_over) = watch::channel(None);
         let (stop, awaited, reload) = (CancellationToken::new(), Awaited::default(), Arc::new(Notify::new()));
-        let ending = CancellationToken::new();
+        let (ending, about_to_stop) = (CancellationToken::new(), CancellationToken::new());
         // Both end when the guard closes its end, with this process at the latest.
         tasks.spawn("orders to the guard", &stop, write_orders(writer, orders_out, stop.clone()));
         let told = Told {
@@ -132,11 +134,12 @@ impl GuardChannel {
             no_fence: no_fence_in,
             switched_over: switched_over_in,
             ending: ending.clone(),
+            about_to_stop: about_to_stop.clone(),
         };
         let reading = read_answers(reader, told, Arc::clone(&awaited), stop.clone(), reload.clone());
         tasks.spawn("answers of the guard", &stop, reading);
         let handle = GuardHandle { orders, awaited };
-        Ok(Self { handle, ownership, obstacles, remarks, drifts, no_fence, switched_over, stop, ending, reload })
+        Ok(Self { handle, ownership, obstacles, remarks, drifts, no_fence, switched_over, stop, ending, about_to_stop, reload })
     }
 }
 
@@ -195,6 +198,11 @@ impl GuardHandle {
         self.tell(ToGuard::NotStarted(why))
     }
 
+    /// Lets a stopping guard give its VIPs up.
+    pub fn may_stop(&self) -> Result<(), GuardGone> {
+        self.tell(ToGuard::MayStop)
+    }
+
     /// The node leaves the cluster. Returns once the guard holds nothing any more.
     pub async fn leave(&self) -> Result<(), GuardGone> {
         self.ask(Question::Release, ToGuard::Leave, RELEASE_LIMIT).await
@@ -249,6 +257,7 @@ struct Told {
     no_fence: watch::Sender<Option<String>>,
     switched_over: watch::Sender<Option<(VipName, Duration)>>,
     ending: CancellationToken,
+    about_to_stop: CancellationToken,
 }
 
 async fn read_answers(mut reader: OwnedReadHalf, told: Told, awaited: Awaited, stop: CancellationToken, reload: Arc<Notify>) {
@@ -275,6 +284,7 @@ async fn read_answers(mut reader: OwnedReadHalf, told: Told, awaited: Awaited, s
                 told.ending.cancel();
                 stop.cancel();
             }
+            Ok(Some(ToWorker::AboutToStop)) => told.about_to_stop.cancel(),
             Ok(Some(ToWorker::Reload)) => reload.notify_one(),
             Ok(None) => break tracing::error!("the guard is gone"),
             Err(error) => break tracing::error!(%error, "cannot hear the guard"),
@@ -297,104 +307,4 @@ fn answered(awaited: &Awaited, question: Question) {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::model::{Holding, KeyId, Secret};
-
-    fn pair() -> (GuardChannel, UnixStream) {
-        let (worker, guard) = StdUnixStream::pair().unwrap();
-        guard.set_nonblocking(true).unwrap();
-        (GuardChannel::serve(worker, &Tasks::default()).unwrap(), UnixStream::from_std(guard).unwrap())
-    }
-
-    async fn heard(guard: &mut UnixStream) -> ToGuard {
-        loop {
-            match frame::read_frame(guard, MAX_FRAME_BYTES).await.unwrap().unwrap() {
-                ToGuard::Beat => (),
-                other => return other,
-            }
-        }
-    }
-
-    async fn say(guard: &mut UnixStream, what: ToWorker) {
-        frame::write_frame(guard, &what, MAX_FRAME_BYTES).await.unwrap();
-    }
-
-    #[tokio::test]
-    async fn a_membership_is_known_only_after_the_guards_answer_to_it() {
-        let (channel, mut guard) = pair();
-        let membership =
-            LeaseMembership { id: MembershipId { term: 1, leader: NodeId(1), index: 7 }, ..LeaseMembership::default() };
-        let other = MembershipId { index: 6, ..membership.id };
-        let asked = tokio::spawn({
-            let (handle, membership) = (channel.handle.clone(), membership.clone());
-            async move { handle.membership_known(membership).await }
-        });
-        assert_eq!(heard(&mut guard).await, ToGuard::Membership(membership.clone()));
-        say(&mut guard, ToWorker::MembershipKnown(other)).await;
-        tokio::task::yield_now().await;
-        assert!(!asked.is_finished());
-        say(&mut guard, ToWorker::MembershipKnown(membership.id)).await;
-        assert_eq!(asked.await.unwrap(), Ok(()));
-    }
-
-    #[tokio::test]
-    async fn a_guard_that_goes_away_fails_questions_and_stops_the_worker() {
-        let (channel, mut guard) = pair();
-        let asked = tokio::spawn({
-            let handle = channel.handle.clone();
-            async move { handle.leave().await }
-        });
-        assert_eq!(heard(&mut guard).await, ToGuard::Leave);
-        drop(guard);
-        assert_eq!(asked.await.unwrap(), Err(GuardGone));
-        channel.stop.cancelled().await;
-        assert!(!channel.ending.is_cancelled(), "it did not say that the agent ends");
-    }
-
-    #[tokio::test]
-    async fn ownership_remarks_reload_and_stop_arrive() {
-        let (mut channel, mut guard) = pair();
-        let held: Ownership = [("web".parse().unwrap(), Holding::Held { epoch: 3, since_unix_ms: 5 })].into();
-        let obstacles: Obstacles = [("db".parse().unwrap(), "no such device".to_owned())].into();
-        say(&mut guard, ToWorker::Ownership(held.clone(), obstacles.clone(), Some("no nftables".to_owned()))).await;
-        channel.obstacles.changed().await.unwrap();
-        assert_eq!((&*channel.ownership.borrow(), &*channel.obstacles.borrow()), (&held, &obstacles));
-        let remarks = vec![GuardProblem::OwnClock { deviation: "runs slow".to_owned() }];
-        say(&mut guard, ToWorker::Remarks(remarks.clone())).await;
-        channel.remarks.changed().await.unwrap();
-        assert_eq!(*channel.remarks.borrow(), remarks);
-        assert_eq!(channel.no_fence.borrow().as_deref(), Some("no nftables"));
-        let drift = AddressDrift { step: "put 10.0.0.100 on eth0".to_owned(), found: "nothing".to_owned() };
-        say(&mut guard, ToWorker::PutBack(drift.clone())).await;
-        assert_eq!(channel.drifts.recv().await.unwrap(), drift);
-        assert!(!channel.stop.is_cancelled());
-        say(&mut guard, ToWorker::Reload).await;
-        channel.reload.notified().await;
-        assert!(!channel.stop.is_cancelled());
-        say(&mut guard, ToWorker::Stop).await;
-        channel.stop.cancelled().await;
-        assert!(channel.ending.is_cancelled());
-    }
-
-    #[tokio::test]
-    async fn identity_and_speakers_arrive_in_the_order_of_telling_and_the_key_is_not_shown() {
-        let (channel, mut guard) = pair();
-        let key = Zeroizing::new(vec![77; 83]);
-        channel.handle.hello(NodeId(1), "blue".to_owned(), TimingProfile::Lan, key.clone()).unwrap();
-        let keys = [(KeyId(1), Secret::new([7; 32]))].into();
-        let keyring = KeyRing { primary: Some(KeyId(1)), keys, ..KeyRing::default() };
-        let members = BTreeMap::from([(NodeId(2), ("192.0.2.2:7401".parse().unwrap(), PublicKey([2; 32])))]);
-        channel.handle.speakers(keyring.clone(), members.clone()).unwrap();
-        let hello = heard(&mut guard).await;
-        assert!(!format!("{hello:?}").contains("77"), "{hello:?}");
-        assert!(matches!(hello, ToGuard::Hello { node_key, .. } if node_key.0 == key));
-        assert_eq!(heard(&mut guard).await, ToGuard::PeerKeys { keyring, members });
-    }
-
-    #[tokio::test]
-    async fn beats_come_by_themselves() {
-        let (_channel, mut guard) = pair();
-        assert_eq!(frame::read_frame(&mut guard, MAX_FRAME_BYTES).await.unwrap(), Some(ToGuard::Beat));
-    }
-}
+mod tests;

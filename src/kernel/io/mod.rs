@@ -18,6 +18,7 @@ pub mod packet;
 mod reply_routes;
 pub mod secondaries;
 mod settings;
+mod sync_beacon;
 mod sync_binding;
 pub mod table_size;
 #[cfg(test)]
@@ -29,5 +30,7 @@ pub mod virtual_links;
 pub use ipvs::{Filled, connections_to, load_modules};
 pub(crate) use ipvs::{Ipvs, connections};
 pub use linux::{Linux, capabilities};
+pub use nft::handover::{HandoverRules, HandoverTable};
 pub use nft::probe_bypass;
 pub use settings::ipvs_sysctls;
+pub use sync_beacon::{Beacon, BeaconSocket};

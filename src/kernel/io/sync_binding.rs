@@ -62,6 +62,14 @@ impl SyncBindings<'_> {
         };
         // Read before the start, so that a change in between causes another restart.
         let binding = self.present(daemon).await?;
+        // The kernel reads `sync_ports` only while neither daemon runs. An outdated sibling is due
+        // for its own restart anyway.
+        let sibling = ipvs.daemons().await?.into_iter().find(|other| other.is_master != is_master && !other.is_private());
+        if let Some(sibling) = sibling
+            && self.is_outdated(&sibling).await?
+        {
+            ipvs.run_daemon(sibling.is_master, None).await?;
+        }
         ipvs.run_daemon(is_master, None).await?;
         ipvs.run_daemon(is_master, Some(daemon)).await?;
         Ok(durable::write(&record, &serde_json::to_vec(&binding).expect("strings and numbers are JSON"))?)

@@ -37,6 +37,7 @@ impl DirectorsDecisions {
             heard_verdicts: Arc::default(),
             is_leaderless: false,
             ownership: Ownership::new(),
+            in_transit: BTreeSet::new(),
             kept_whole: BTreeSet::new(),
             in_grace: BTreeSet::new(),
             sync_interface: None,

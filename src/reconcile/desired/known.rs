@@ -121,6 +121,7 @@ impl Basis {
             heard_verdicts,
             is_leaderless: _,
             ownership,
+            in_transit,
             kept_whole,
             in_grace,
             sync_interface: _,
@@ -129,7 +130,7 @@ impl Basis {
         } = inputs;
         let former = &self.inputs;
         let is_all_else_equal = (roles, address, in_place) == (&former.roles, &former.address, &former.in_place)
-            && (ownership, kept_whole) == (&former.ownership, &former.kept_whole)
+            && (ownership, in_transit, kept_whole) == (&former.ownership, &former.in_transit, &former.kept_whole)
             && (&state.nodes, &state.rules.vips) == (&former.state.nodes, &former.state.rules.vips)
             && observed.networks == self.networks;
         if !is_all_else_equal {

@@ -6,15 +6,15 @@ use crate::{
         DataPlaneError, Forward, IpvsService, IpvsUse, ServiceKey, SyncDaemon,
         listing::Connection,
         readings::Readings,
-        sync_message::{SyncedConnection, messages},
+        sync_message::{Intake, Route, SyncedConnection, messages},
     },
     tasks::blocking,
 };
 use socket2::{Domain, Protocol, SockAddr, Socket, Type};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    io,
-    net::IpAddr,
+    fs, io,
+    net::{IpAddr, Ipv4Addr, SocketAddr},
     time::Duration,
 };
 use tokio::time::{Instant, sleep};
@@ -29,6 +29,12 @@ const TAKEN_WITHIN: Duration = Duration::from_millis(100);
 /// So often telling may fail to bring in half of what is missing.
 const FAILURES: u32 = 5;
 
+/// The daemon has mostly caught up after this time.
+const MOSTLY_TAKEN_WITHIN: Duration = Duration::from_millis(5);
+/// Entries with a timeout of one second are gone after this time.
+const EXPIRED_WITHIN: Duration = Duration::from_millis(1200);
+const BACKUP_ONLY: &str = "/proc/sys/net/ipv4/vs/backup_only";
+
 /// What became of connections.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Filled {
@@ -40,21 +46,26 @@ pub struct Filled {
 
 impl Ipvs {
     /// Tells this machine's sync daemon of those connections that it would forward as the others do. Not cancel-safe in so far as some may be told and others not.
-    pub async fn take_in(&mut self, connections: Vec<SyncedConnection>) -> Result<Filled, DataPlaneError> {
+    pub async fn take_in(&mut self, connections: Vec<SyncedConnection>, intake: Intake) -> Result<Filled, DataPlaneError> {
         let tables = self.read(IpvsUse::IfLoaded).await?;
         let forwarded = aside(move |_| forwarded(connections, &tables)).await;
         if forwarded.is_empty() {
             return Ok(Filled::default());
         }
         let all = forwarded.len();
+        if let Intake::BeforeMove(addresses) = &intake
+            && let Some(daemon) = self.backup_daemon(&intake).await?
+        {
+            overwrite(&daemon, &forwarded, addresses.clone()).await?;
+        }
         // What is in the table already may have gone on since the other director was asked: a connection that has closed would be established again.
         let mut missing = not_in_table(forwarded).await?;
         let mut failures = 0;
         while !missing.is_empty() && failures < FAILURES {
-            let Some(daemon) = self.daemons().await?.into_iter().find(|daemon| !daemon.is_master) else { break };
+            let Some(daemon) = self.backup_daemon(&intake).await? else { break };
             let begun = Instant::now();
-            tell(&daemon, &missing).await.map_err(|source| DataPlaneError::Netlink { doing: "reach the sync daemon", source })?;
-            sleep(TAKEN_WITHIN).await;
+            tell(&daemon, &missing).await?;
+            sleep(if failures == 0 { MOSTLY_TAKEN_WITHIN } else { TAKEN_WITHIN }).await;
             let told = missing.len();
             missing = not_in_table(missing).await?;
             // Where the kernel takes half a minute to list them, some have come in and ended by then.
@@ -64,6 +75,60 @@ impl Ipvs {
         }
         Ok(Filled { known: all - missing.len(), missing: missing.len() })
     }
+
+    async fn backup_daemon(&mut self, intake: &Intake) -> Result<Option<SyncDaemon>, DataPlaneError> {
+        let running = self.daemons().await?.into_iter().find(|daemon| !daemon.is_master);
+        // With `backup_only`, IPVS stops forwarding while a backup daemon runs.
+        let would_stop_ipvs = || fs::read_to_string(BACKUP_ONLY).is_ok_and(|value| value.trim() != "0");
+        if running.is_some() || *intake == Intake::Refill || would_stop_ipvs() {
+            return Ok(running);
+        }
+        let daemon = SyncDaemon::private(rand::random_range(1..=u8::MAX), rand::random_range(61_000..65_000));
+        self.run_daemon(false, Some(&daemon)).await?;
+        Ok(Some(daemon))
+    }
+
+    /// Stops the daemon that [`Ipvs::take_in`] may have started, and no other.
+    pub async fn stop_private_daemon(&mut self) -> Result<(), DataPlaneError> {
+        if self.daemons().await?.iter().any(SyncDaemon::is_private) { self.run_daemon(false, None).await } else { Ok(()) }
+    }
+}
+
+/// Sends all connections, and then displaces entries from an earlier tenure that name another
+/// server. The kernel replaces such an entry only for an active connection (`ip_vs_proc_conn`), and
+/// a template never: that must expire, together with the connections that pin it.
+async fn overwrite(
+    daemon: &SyncDaemon,
+    connections: &[(SyncedConnection, Route)],
+    addresses: BTreeSet<IpAddr>,
+) -> Result<(), DataPlaneError> {
+    tell(daemon, connections).await?;
+    sleep(MOSTLY_TAKEN_WITHIN).await;
+    let look = move |abandoned: &CancellationToken| {
+        let mut own = BTreeMap::new();
+        list(abandoned, |listed| {
+            let entry = SyncedConnection::expiring(&listed).filter(|entry| addresses.contains(&entry.ends[1].ip()));
+            own.extend(entry.map(|entry| (entry.key(), entry)));
+        })?;
+        Ok::<_, DataPlaneError>(own)
+    };
+    let own = aside(look).await?;
+    let differs = |sent: &SyncedConnection| own.get(&sent.key()).is_some_and(|entry| entry.ends[2] != sent.ends[2]);
+    let conflicts: Vec<_> = connections.iter().filter(|(sent, _)| differs(sent)).cloned().collect();
+    if conflicts.iter().any(|(sent, _)| sent.is_template()) {
+        let route = |entry: &SyncedConnection| {
+            let [_, service, _] = entry.ends;
+            // Only whether it is a mark's template matters for an entry that exists.
+            let is_marked = |(sent, route): &&(SyncedConnection, Route)| route.mark != 0 && sent.ends[1] == service;
+            let marked = entry.is_template().then(|| conflicts.iter().find(is_marked)).flatten();
+            marked.map_or(Route { forward: Forward::Direct, mark: 0 }, |(_, route)| *route)
+        };
+        tell(daemon, &own.values().map(|entry| (entry.clone(), route(entry))).collect::<Vec<_>>()).await?;
+        sleep(EXPIRED_WITHIN).await;
+        return tell(daemon, connections).await;
+    }
+    let active = conflicts.iter().map(|(sent, route)| (SyncedConnection { is_active: true, ..sent.clone() }, *route));
+    tell(daemon, &active.chain(conflicts.iter().cloned()).collect::<Vec<_>>()).await
 }
 
 /// Goes through many connections on another thread: nothing else of this process runs on this one meanwhile. `work` is told when nobody waits for it any more.
@@ -86,31 +151,41 @@ fn list(abandoned: &CancellationToken, mut take: impl FnMut(Connection)) -> Resu
 }
 
 /// Those that a director with these tables would forward, and how.
-fn forwarded(connections: Vec<SyncedConnection>, tables: &BTreeMap<ServiceKey, IpvsService>) -> Vec<(SyncedConnection, Forward)> {
+fn forwarded(connections: Vec<SyncedConnection>, tables: &BTreeMap<ServiceKey, IpvsService>) -> Vec<(SyncedConnection, Route)> {
     let with_its_way = |mut connection: SyncedConnection| {
-        let (forward, timeout_s) = connection.forward_by(tables)?;
+        let (route, timeout_s) = connection.forward_by(tables)?;
         if connection.is_template() {
             // The kernel keeps what it is told as the template's timeout from then on.
             connection.expires_s = timeout_s;
         }
-        Some((connection, forward))
+        Some((connection, route))
     };
     connections.into_iter().filter_map(with_its_way).collect()
 }
 
 /// The connections to these VIPs that this machine's IPVS has: all that it has from beginning to end of this, though a single reading may leave some out.
-pub async fn connections_to(vips: BTreeSet<IpAddr>) -> Result<Vec<SyncedConnection>, DataPlaneError> {
+/// Where the kernel takes longer than `within`, those that it has listed by then.
+pub async fn connections_to(vips: BTreeSet<IpAddr>, within: Duration) -> Result<Vec<SyncedConnection>, DataPlaneError> {
     if vips.is_empty() {
         return Ok(Vec::new());
     }
     let read = move |abandoned: &CancellationToken| {
         let (begun, mut readings) = (Instant::now(), Readings::default());
+        let (stop, mut lines) = (abandoned.child_token(), 0_u64);
         loop {
-            list(abandoned, |connection| {
+            let listed = list(&stop, |connection| {
                 if vips.contains(&connection.ends[1].ip()) {
                     readings.take(&connection);
                 }
-            })?;
+                lines += 1;
+                if lines.is_multiple_of(256) && begun.elapsed() >= within {
+                    stop.cancel();
+                }
+            });
+            if stop.is_cancelled() {
+                return Ok(readings.into_connections());
+            }
+            listed?;
             if !readings.end_one(begun.elapsed()) {
                 return Ok(readings.into_connections());
             }
@@ -120,7 +195,7 @@ pub async fn connections_to(vips: BTreeSet<IpAddr>) -> Result<Vec<SyncedConnecti
 }
 
 /// Those that this machine's IPVS does not have, in whatever state.
-async fn not_in_table(of: Vec<(SyncedConnection, Forward)>) -> Result<Vec<(SyncedConnection, Forward)>, DataPlaneError> {
+async fn not_in_table(of: Vec<(SyncedConnection, Route)>) -> Result<Vec<(SyncedConnection, Route)>, DataPlaneError> {
     let look = move |abandoned: &CancellationToken| {
         // The table may have many more than were asked about.
         let mut missing: BTreeSet<_> = of.iter().map(|(connection, _)| connection.key()).collect();
@@ -134,10 +209,18 @@ async fn not_in_table(of: Vec<(SyncedConnection, Forward)>) -> Result<Vec<(Synce
     aside(look).await
 }
 
+async fn tell(daemon: &SyncDaemon, connections: &[(SyncedConnection, Route)]) -> Result<(), DataPlaneError> {
+    send(daemon, connections).await.map_err(|source| DataPlaneError::Netlink { doing: "reach the sync daemon", source })
+}
+
 /// A datagram with no hops to go reaches the daemon of this machine alone.
-async fn tell(daemon: &SyncDaemon, connections: &[(SyncedConnection, Forward)]) -> io::Result<()> {
+async fn send(daemon: &SyncDaemon, connections: &[(SyncedConnection, Route)]) -> io::Result<()> {
     let socket = Socket::new(Domain::for_address(daemon.group), Type::DGRAM.cloexec(), Some(Protocol::UDP))?;
     socket.bind_device(Some(daemon.interface.as_bytes()))?;
+    if daemon.is_private() {
+        // Otherwise the kernel might choose a VIP on `lo` as the source.
+        socket.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into())?;
+    }
     if daemon.group.is_ipv4() {
         socket.set_multicast_ttl_v4(0)?;
         socket.set_multicast_loop_v4(true)?;
@@ -187,7 +270,7 @@ mod tests {
         for (client, max_bytes) in [("10.0.0.9:4000", 1472), ("[2001:db8::9]:4000", 1452)] {
             let ends = [client.parse().unwrap(); 3];
             let connection = SyncedConnection { protocol: Protocol::Tcp, ends, state: 1, is_active: true, expires_s: 900 };
-            let told = messages(1, max_bytes, &vec![(connection, Forward::Direct); AT_ONCE]);
+            let told = messages(1, max_bytes, &vec![(connection, Route { forward: Forward::Direct, mark: 0 }); AT_ONCE]);
             assert!(told.len() * DATAGRAM_BYTES < SOCKET_BYTES / 2, "{client}: {}", told.len());
         }
     }

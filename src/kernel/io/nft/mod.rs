@@ -3,6 +3,7 @@
 pub mod accept;
 pub mod batch;
 mod fields;
+pub mod handover;
 mod keys;
 pub mod probe_bypass;
 pub mod reply;

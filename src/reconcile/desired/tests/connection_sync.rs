@@ -3,10 +3,10 @@
 use super::{decide_with, with_state};
 use crate::{
     kernel::{KernelState, settings::SYNC_DAEMONS},
-    model::{ConnectionSync, Role},
+    model::{ConnectionSync, Holding, Role},
     reconcile::{
         ReconcileInputs,
-        fixture::{director, host, roles},
+        fixture::{director, host, roles, vip_name},
     },
 };
 
@@ -55,4 +55,19 @@ fn how_often_connections_are_told_of_is_the_administrators_choice() {
 #[test]
 fn directors_speak_the_version_of_the_protocol_that_has_all_of_a_connection() {
     assert_eq!(wanted(&synchronised(director()), "net/ipv4/vs/sync_version").as_deref(), Some("1"));
+}
+
+#[test]
+fn serving_standby_in_transit_has_services_without_daemons() {
+    let serving = ReconcileInputs { roles: roles(&[Role::Director, Role::RealServer]), address: host(21), ..director() };
+    let standby = ReconcileInputs {
+        ownership: [(vip_name(), Holding::NotHeld)].into(),
+        in_transit: [vip_name()].into(),
+        sync_interface: Some("eth0".to_owned()),
+        ..synchronised(serving)
+    };
+    assert_eq!(decide_with(&standby, &KernelState::default()).services.len(), 1);
+    assert_eq!(wanted(&standby, SYNC_DAEMONS[1]), None);
+    let holder = ReconcileInputs { ownership: [(vip_name(), Holding::Held { epoch: 1, since_unix_ms: 0 })].into(), ..standby };
+    assert!(wanted(&holder, SYNC_DAEMONS[1]).is_some());
 }

@@ -1,0 +1,211 @@
+//! The nftables rules that protect connections on a director which does not have their entries.
+//!
+//! ```text
+//! table ip lvs-agent-handover {
+//!     flags owner
+//!     chain quiet { hook output priority 0;
+//!         ip saddr @quiet tcp flags rst drop    # also SCTP ABORT and ICMP "protocol unreachable"
+//!     }
+//!     chain untranslated { hook forward priority 110; ip saddr . th sport @servers drop }
+//!     chain hide-in { hook input priority 97; ip daddr @local  FLIP }
+//!     chain show-in { hook input priority 100; ip daddr @hidden FLIP }
+//!     (the same pair around IPVS on output)
+//! }
+//! ```
+//! The same for `ip6`. `FLIP` inverts the first four bits of the destination and the top bit of
+//! the mark, so that IPVS, whose hooks lie between the two chains, finds neither a connection nor
+//! a service. The packet is routed by then, and leaves the second chain as it came.
+//!
+//! The table belongs to its socket (Linux 5.12): `nft flush ruleset` spares it, and the kernel
+//! removes it when the worker ends in any way.
+
+use super::{
+    Batch, NftError, Socket,
+    batch::{DROP, NEW_CHAIN, NEW_RULE, NEW_SET, chain, expression, load, lookup, named, number, octets, rule, verdict},
+    keys::add_keys,
+};
+use crate::kernel::{Family, io::ipvs::frame::Attributes};
+use netlink_packet_core::{NLM_F_APPEND, NLM_F_CREATE, NLM_F_REQUEST};
+use std::{
+    collections::BTreeSet,
+    net::{IpAddr, SocketAddr},
+};
+
+const TABLE: &str = "lvs-agent-handover";
+const NEW_TABLE: u16 = 10 << 8; // NFT_MSG_NEWTABLE
+const DELETE_TABLE: u16 = 10 << 8 | 2;
+const OWNER: u32 = 2; // NFT_TABLE_F_OWNER
+const INPUT: u32 = 1; // NF_INET_*
+const FORWARD: u32 = 2;
+const OUTPUT: u32 = 3;
+const NETWORK: u32 = 1; // NFT_PAYLOAD_*_HEADER
+const TRANSPORT: u32 = 2;
+const META_MARK: u32 = 3; // NFT_META_*
+const META_PROTOCOL: u32 = 16;
+const REGISTER: u32 = 8; // NFT_REG32_00
+const ADDRESS_FLIP: u8 = 0xf0;
+const MARK_FLIP: u32 = 1 << 31;
+
+/// The content of the table.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct HandoverRules {
+    /// This machine resets no connection to these VIPs, so the client retransmits instead.
+    pub quiet: BTreeSet<IpAddr>,
+    /// Responses of these NAT servers are dropped unless IPVS has translated them. A client would
+    /// answer them with a reset.
+    pub nat_servers: BTreeSet<SocketAddr>,
+    /// Packets for these VIPs pass IPVS untouched and reach this machine's own server.
+    pub local: BTreeSet<IpAddr>,
+}
+
+/// Owns the table.
+#[derive(Default)]
+pub struct HandoverTable {
+    socket: Option<Socket>,
+    families: Vec<Family>,
+}
+
+impl HandoverTable {
+    /// Replaces the rules in one transaction. Blocks while another transaction runs.
+    pub fn set(&mut self, rules: &HandoverRules) -> Result<(), NftError> {
+        let used = |family: &Family| rules.quiet.iter().chain(&rules.local).any(|vip| Family::of(vip) == *family);
+        let families: Vec<Family> = [Family::V4, Family::V6].into_iter().filter(used).collect();
+        // After an error the socket closes, which removes the tables in whatever state they are.
+        let (socket, former) = (self.socket.take(), std::mem::take(&mut self.families));
+        if former.is_empty() && families.is_empty() {
+            return Ok(());
+        }
+        let mut socket = socket.map_or_else(Socket::open, Ok)?;
+        socket.commit(|first| {
+            let mut batch = Batch::begin(first);
+            former.iter().for_each(|family| batch.put(DELETE_TABLE, NLM_F_REQUEST, shape(*family).protocol, &named(TABLE)));
+            families.iter().for_each(|family| add_table(&mut batch, *family, rules));
+            batch.end()
+        })?;
+        (self.socket, self.families) = (Some(socket), families);
+        Ok(())
+    }
+}
+
+struct Shape {
+    /// `NFPROTO_*`
+    protocol: u8,
+    /// Offset of the source address; the destination follows it.
+    source: u32,
+    address_bytes: u32,
+    /// nft's number of the address type.
+    kind: u32,
+    /// Protocol, type and code of the ICMP error for a transport protocol that is not loaded.
+    unknown_protocol: (u8, [u8; 2]),
+}
+
+const fn shape(family: Family) -> Shape {
+    match family {
+        Family::V4 => Shape { protocol: 2, source: 12, address_bytes: 4, kind: 7, unknown_protocol: (1, [3, 2]) },
+        Family::V6 => Shape { protocol: 10, source: 8, address_bytes: 16, kind: 8, unknown_protocol: (58, [4, 1]) },
+    }
+}
+
+fn add_table(batch: &mut Batch, family: Family, rules: &HandoverRules) {
+    let Shape { protocol, source, address_bytes, kind, unknown_protocol } = shape(family);
+    batch.put(NEW_TABLE, NLM_F_REQUEST | NLM_F_CREATE, protocol, &number(named(TABLE), 2, OWNER));
+    let keys = |vips: &BTreeSet<IpAddr>| vips.iter().filter(|vip| Family::of(vip) == family).map(|vip| octets(*vip)).collect();
+    let (quiet, local): (Vec<Vec<u8>>, Vec<Vec<u8>>) = (keys(&rules.quiet), keys(&rules.local));
+    let mut table = Table { batch, protocol, sets: 0 };
+    if !quiet.is_empty() {
+        let from_vip = [load(REGISTER, NETWORK, source, address_bytes), table.set("quiet", kind, &quiet)];
+        let tcp_reset = vec![load(REGISTER, TRANSPORT, 13, 1), bitwise(&[4], &[0]), equals(&[4])];
+        let sctp_abort = vec![load(REGISTER, TRANSPORT, 12, 1), equals(&[6])];
+        let icmp = vec![load(REGISTER, TRANSPORT, 0, 2), equals(&unknown_protocol.1)];
+        let drops = [(6, tcp_reset), (132, sctp_abort), (unknown_protocol.0, icmp)].map(|(transport, matches)| {
+            [&[meta(META_PROTOCOL, 1), equals(&[transport])][..], &matches, &from_vip, &[verdict(DROP)]].concat()
+        });
+        table.chain("quiet", (OUTPUT, 0), &drops);
+    }
+    let servers = rules.nat_servers.iter().filter(|server| Family::of(&server.ip()) == family);
+    let servers: Vec<_> = servers.map(|at| [octets(at.ip()), at.port().to_be_bytes().to_vec(), vec![0; 2]].concat()).collect();
+    if !servers.is_empty() {
+        let drop = vec![
+            load(REGISTER, NETWORK, source, address_bytes),
+            load(REGISTER + address_bytes / 4, TRANSPORT, 0, 2),
+            table.set("servers", kind << 6 | 13, &servers),
+            verdict(DROP),
+        ];
+        // IPVS translates responses at priority 100.
+        table.chain("untranslated", (FORWARD, 110), &[drop]);
+    }
+    if !local.is_empty() {
+        let hidden: Vec<Vec<u8>> = local.iter().map(|vip| [&[vip[0] ^ ADDRESS_FLIP], &vip[1..]].concat()).collect();
+        let (hide, show) = (table.set("local", kind, &local), table.set("hidden", kind, &hidden));
+        let flip = |set: &Attributes| [flip(source + address_bytes, address_bytes, set.clone())];
+        // IPVS schedules at priority 99 on input and at -98 on output.
+        table.chain("hide-in", (INPUT, 97), &flip(&hide));
+        table.chain("show-in", (INPUT, 100), &flip(&show));
+        table.chain("hide-out", (OUTPUT, -99), &flip(&hide));
+        table.chain("show-out", (OUTPUT, -97), &flip(&show));
+    }
+}
+
+/// A table under construction.
+struct Table<'a> {
+    batch: &'a mut Batch,
+    protocol: u8,
+    sets: u32,
+}
+
+impl Table<'_> {
+    /// Adds a set of at least one key, and returns the expression that looks the register up in it.
+    fn set(&mut self, name: &str, kind: u32, keys: &[Vec<u8>]) -> Attributes {
+        self.sets += 1;
+        let key_bytes = u32::try_from(keys[0].len()).expect("a key has 20 bytes at most");
+        let set = number(number(number(named(TABLE).put_text(2, name), 3, 0), 4, kind), 5, key_bytes);
+        self.batch.put(NEW_SET, NLM_F_REQUEST | NLM_F_CREATE, self.protocol, &number(set, 10, self.sets));
+        add_keys(self.batch, self.protocol, TABLE, name, keys);
+        lookup(REGISTER, name, self.sets, false)
+    }
+
+    fn chain(&mut self, name: &str, (hook, priority): (u32, i32), rules: &[Vec<Attributes>]) {
+        let create = NLM_F_REQUEST | NLM_F_CREATE;
+        self.batch.put(NEW_CHAIN, create, self.protocol, &chain(TABLE, name, "filter", hook, priority));
+        for expressions in rules {
+            self.batch.put(NEW_RULE, create | NLM_F_APPEND, self.protocol, &rule(TABLE, name, expressions));
+        }
+    }
+}
+
+/// Checksums stay as they are, since the second flip undoes the first.
+fn flip(destination: u32, address_bytes: u32, is_in_set: Attributes) -> Vec<Attributes> {
+    // NFTA_PAYLOAD_SREG, BASE, OFFSET, LEN
+    let write = number(number(number(number(Attributes::default(), 5, REGISTER), 2, NETWORK), 3, destination), 4, 4);
+    vec![
+        load(REGISTER, NETWORK, destination, address_bytes),
+        is_in_set,
+        load(REGISTER, NETWORK, destination, 4),
+        bitwise(&[0xff; 4], &[ADDRESS_FLIP, 0, 0, 0]),
+        expression("payload", &write),
+        meta(META_MARK, 1),
+        bitwise(&[0xff; 4], &MARK_FLIP.to_ne_bytes()),
+        meta(META_MARK, 3),
+    ]
+}
+
+/// `direction`: `NFTA_META_DREG` (1) loads the key, `NFTA_META_SREG` (3) sets it.
+fn meta(key: u32, direction: u16) -> Attributes {
+    expression("meta", &number(number(Attributes::default(), 2, key), direction, REGISTER))
+}
+
+/// `NFTA_BITWISE_*`: the register becomes `register & mask ^ xor`.
+fn bitwise(mask: &[u8], xor: &[u8]) -> Attributes {
+    let length = u32::try_from(mask.len()).expect("a mask has four bytes at most");
+    let data = number(number(number(Attributes::default(), 1, REGISTER), 2, REGISTER), 3, length);
+    expression("bitwise", &data.nest(4, &value(mask)).nest(5, &value(xor)))
+}
+
+/// `NFTA_CMP_*`
+fn equals(bytes: &[u8]) -> Attributes {
+    expression("cmp", &number(number(Attributes::default(), 1, REGISTER), 2, 0).nest(3, &value(bytes)))
+}
+
+fn value(bytes: &[u8]) -> Attributes {
+    Attributes::default().put(1, bytes)
+}
