@@ -1,0 +1,44 @@
+#!/bin/bash
+# With sh, mh and dh, both directors map clients alike after isolations, hand edits, drains and reboots, and reordering ends no connection.
+# lab: --both-kernels
+. "$(dirname "$0")/lib.sh"
+. "$(dirname "$0")/lib/open.sh"
+
+more_clients
+order() { on "$1" awk '$1 == "->" && $2 ~ /^0A/ { printf "%s ", substr($2, 7, 2) }' /proc/net/ip_vs; }
+ordered() { [ "$(order "$1")" = "17 16 15 " ]; }
+schedule() { sed "s/^scheduler = .*/scheduler = \"$1\"\n${2:-}/" "$LVS_LAB_CLUSTER" | said on d1 lvs-agent apply -; }
+# Only the first time by a crash: a server that keeps failing is held out for longer.
+out_and_back() { said on d1 lvs-agent disable r1 && wait-pool r1 d1 d2 --out && said on d1 lvs-agent enable r1 && wait-pool r1 d1 d2; }
+
+crash-web r1 && wait-pool r1 d1 d2 --out && start-web r1 && wait-pool r1 d1 d2
+expect "wlc leaves the order alone" not ordered d1
+for scheduler in dh mh sh; do
+  schedule $scheduler
+  expect "$scheduler: both directors have the canonical order" wait_until 3 both ordered
+  first=$(mapping "http://$VIP/")
+  out_and_back && sleep 1
+  expect_eq "$scheduler: clients after r1 was out" "$(mapping "http://$VIP/")" "$first"
+done
+
+# r2 and r3 are removed and inserted again when r1 returns.
+schedule sh 'scheduler_flags = ["sh-port"]'
+said on d1 lvs-agent disable r1 && wait-pool r1 d1 d2 --out >/dev/null
+opened "$VIP:80"
+said on d1 lvs-agent enable r1 && wait-pool r1 d1 d2 >/dev/null
+expect "r1 is back in its place" wait_until 3 both ordered
+survived reordering 250
+expect_eq expire_nodest_conn "$(on d1 sysctl -n net.ipv4.vs.expire_nodest_conn)" 1
+printf -- '-d -t %s:80 -r 10.0.0.21:80\n-a -t %s:80 -r 10.0.0.21:80 -g -w 1\n' "$VIP" "$VIP" | on d1 ipvsadm -R
+expect "a hand edit of the order is put back" wait_until 3 ordered d1
+
+# mh remembers the former weight of a drained server, which a rebooted director never saw.
+schedule mh 'scheduler_flags = ["mh-fallback"]'
+said on d1 lvs-agent drain r2 && sleep 1
+first=$(mapping "http://$VIP/")
+standby=$(other "$(holder)")
+power-off "$standby" && power-on "$standby"
+wait_until 30 could_take "$standby" && said on "$standby" lvs-agent switchover web --wait
+expect "the rebooted director holds the VIP" wait_until 2 holds "$standby"
+expect_eq "mh with a drained server: clients there" "$(mapping "http://$VIP/")" "$first"
+expect "nobody panicked" no_panic

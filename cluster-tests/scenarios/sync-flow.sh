@@ -1,0 +1,48 @@
+#!/bin/bash
+# Sync daemons restart when their interface or a start-up setting changes; sync that stops flowing is a condition, and missed connections are copied afterwards.
+# lab: --both-kernels --packages nftables -- each fault must last until it is reported
+. "$(dirname "$0")/lib.sh"
+
+link() { on "$1" ip link add sync0 link eth0 type vlan id 9 && on "$1" ip addr add "10.9.0.${1#d}/24" dev sync0 && on "$1" ip link set sync0 up; }
+link d1 && link d2
+applied() { { cat "$LVS_LAB_CLUSTER" && printf '[ipvs.sync]\ninterface = "sync0"\n%b\n' "${1:-}"; } | said on d1 lvs-agent apply -; }
+applied
+active=$(holder) && standby=$(other "$active")
+conditions() { status r1 '[.conditions[] | select(.code | startswith("sync_")) | "\(.code) \(.subject) on \(.node)"] | sort | join(", ")'; }
+conditions_are() { [ "$(conditions)" = "$1" ]; }
+knows_port() { on "$standby" ipvsadm -Lnc | grep -q ":$1 .*$VIP"; }
+# resting PORT: opens a connection that sends one line and then rests.
+resting() { start "rest-$1" on c perl -MIO::Socket::INET -e '$s = IO::Socket::INET->new(PeerAddr => $ARGV[0], PeerPort => 80, LocalPort => $ARGV[1]) or die $!; syswrite $s, "x\n"; sleep 600' "$VIP" "$1"; }
+flows() { sleep 7 && resting "$2" && expect "$1: a new connection reaches the standby" wait_until 4 knows_port "$2"; }
+
+flows "at first" 40001
+POLL=1 expect "an idle cluster has no condition" not wait_until 15 not conditions_are ""
+
+on "$standby" ip link del sync0
+resting 40002
+POLL=1 expect "a missing interface is reported" wait_until 15 conditions_are "sync_daemon_down $standby on $standby"
+link "$standby"
+expect "the connection of that time is copied" wait_until 10 knows_port 40002
+flows "new interface on the standby" 40003
+
+on "$active" ip addr flush dev sync0 && on "$active" ip addr add 10.9.0.77/24 dev sync0
+flows "new address on the holder" 40004
+
+on "$standby" nft 'add table inet wall; add chain inet wall wall { type filter hook input priority 0; }; add rule inet wall wall udp dport 8848 drop'
+resting 40005
+POLL=1 expect "a firewall is reported" wait_until 15 conditions_are "sync_not_flowing $active on $standby"
+expect "meanwhile a connection is missing" not knows_port 40005
+on "$standby" nft delete table inet wall
+expect "it is copied once sync flows" wait_until 12 knows_port 40005
+expect "the condition ends" wait_until 5 conditions_are ""
+
+applied '[ipvs.sysctl]\nsync_ports = 2'
+second_port() { on "$1" grep -q ':2291 ' /proc/net/udp; }
+expect "sync_ports takes effect" wait_until 5 both second_port
+applied 'group = "ff02::81"'
+# The master cannot start before its interface has an address.
+for host in d1 d2; do on $host sysctl -qw net.ipv6.conf.sync0.disable_ipv6=0 && on $host ip addr add "fe80::${host#d}/64" dev sync0 nodad; done
+sleep 5
+flows "a group of IPv6" 40006
+POLL=1 expect "which raises no condition" not wait_until 12 not conditions_are ""
+expect "nobody panicked" no_panic
