@@ -273,10 +273,7 @@ impl LifecycleAdmin for Agent {
 #[async_trait]
 impl MachinesAdmin for Agent {
     async fn verify(&self, node: Option<NodeName>) -> Result<Verification, AdminError> {
-        let member = self.member()?;
-        let answers = member.ask_machines(node, Question::Verify).await?;
-        let examined = answers.into_iter().map(|(node, answer)| (node, answer.and_then(Answer::examined)));
-        Ok(Verification::of(examined, &self.config.node).with_services(&self.config.node, &member.state(), &member.view()))
+        super::verify_task::verify(self.member()?, &self.config.node, node).await
     }
 
     async fn ipvs(&self, node: Option<NodeName>) -> Result<Vec<NodeTable>, AdminError> {

@@ -18,7 +18,9 @@ use crate::{
     rules::ClusterState,
     tasks::{ConditionBoard, blocking},
     verify::{
-        Answer, OpenCount, PackedConnections, Question, Subject, examine, examine_tables, io::open_connections, judge_probes,
+        Answer, OpenCount, PackedConnections, Question, Subject, examine, examine_tables,
+        io::{causes, open_connections},
+        judge_probes,
     },
     vip_probe::VipProber,
 };
@@ -94,6 +96,10 @@ impl Machine {
                 let json = self.events.since(query).into_iter().filter_map(|event| serde_json::to_string(&event).ok());
                 Ok(Answer::EventsAsJson(json.collect(), self.handed_over.borrow().clone()))
             }
+            Question::Causes => {
+                let state = self.state.borrow().clone();
+                Ok(Answer::Causes(causes(&self.me, &state).await))
+            }
             Question::Connections => {
                 // Whoever asked waits no longer, and others have questions, too.
                 let listed = timeout(CONNECTIONS_WITHIN, connections_to(self.held_vips(), CONNECTIONS_WITHIN)).await;
@@ -160,7 +166,7 @@ impl Machine {
         question: Question,
     ) -> Vec<(NodeName, Result<Answer, String>)> {
         let within = match question {
-            Question::Verify | Question::Ipvs | Question::IpvsState(_) => WITHIN,
+            Question::Verify | Question::Causes | Question::Ipvs | Question::IpvsState(_) => WITHIN,
             Question::Events(_) | Question::EventsAsJson(_) => EVENTS_WITHIN,
             Question::Connections => CONNECTIONS_WITHIN,
             Question::OpenConnections => OPEN_CONNECTIONS_WITHIN,

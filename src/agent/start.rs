@@ -172,6 +172,7 @@ impl Parts {
             handover::before_stop(handovers, wires.about_to_stop.clone(), self.guard.clone(), stop)
         });
         self.run("sync flow", |stop| sync_flow_task::run(machine.clone(), stop));
+        self.run("stalled connections", |stop| super::stall_task::run(machine.clone(), stop));
         let relocation = Relocation { machine: machine.clone(), raft: raft.clone() };
         self.run("relocation", |stop| relocation.run(stop));
         let (report, refilled) = (wires.report.1.clone(), wires.refilled.0.clone());

@@ -5,18 +5,22 @@
 //! rules. `connections` are for a director that missed them, `open` for people who want to know how many live on when a VIP moves.
 
 mod answers;
+mod causes;
 mod connections;
 pub mod io;
 mod machine;
 mod open;
 mod paths;
 mod services;
+mod stalls;
 mod tables_task;
 mod task;
 
+pub use causes::Causes;
 pub use connections::PackedConnections;
 pub use open::{OpenConnections, OpenCount};
 pub use services::judge_probes;
+pub use stalls::{Stall, may_stall, stalls};
 pub use tables_task::examine_tables;
 pub use task::{Subject, examine};
 
@@ -129,6 +133,8 @@ pub enum Question {
     IpvsState(WantedConnections),
     /// [`Question::Events`], with the kinds that level 1 lacks. For nodes that support level 3.
     EventsAsJson(EventQuery),
+    /// Which of its settings could make a service fail? Older releases do not understand it.
+    Causes,
 }
 
 impl Question {
@@ -136,7 +142,9 @@ impl Question {
     pub const fn is_of_directors(self) -> bool {
         match self {
             Question::Ipvs | Question::IpvsState(_) | Question::OpenConnections => true,
-            Question::Verify | Question::Events(_) | Question::EventsAsJson(_) | Question::Connections => false,
+            Question::Verify | Question::Causes | Question::Events(_) | Question::EventsAsJson(_) | Question::Connections => {
+                false
+            }
         }
     }
 }
@@ -158,6 +166,8 @@ pub enum Answer {
     IpvsState(IpvsState),
     /// [`Answer::Events`], with each event as JSON.
     EventsAsJson(Vec<String>, HandedOver),
+    /// The settings that could make a service fail.
+    Causes(Causes),
 }
 
 /// What is said of a member that has answered another question.
@@ -168,6 +178,11 @@ impl Answer {
     /// To [`Question::Verify`].
     pub fn examined(self) -> Result<Examined, String> {
         if let Self::Examined(examined) = self { Ok(examined) } else { Err(OTHER_ANSWER.to_owned()) }
+    }
+
+    /// To [`Question::Causes`].
+    pub fn causes(self) -> Result<Causes, String> {
+        if let Self::Causes(causes) = self { Ok(causes) } else { Err(OTHER_ANSWER.to_owned()) }
     }
 
     /// To [`Question::Ipvs`].

@@ -27,7 +27,7 @@ mod tunnels;
 mod vip_ways;
 pub mod virtual_links;
 
-pub use ipvs::{Filled, connections_to, load_modules};
+pub use ipvs::{Filled, connections_to, load_modules, sample_connections};
 pub(crate) use ipvs::{Ipvs, connections};
 pub use linux::{Linux, capabilities};
 pub use nft::handover::{HandoverRules, HandoverTable};

@@ -28,16 +28,7 @@ impl Ipvs {
     pub async fn list(&mut self) -> Result<Option<Listing>, DataPlaneError> {
         let Some(info) = self.info().await? else { return Ok(None) };
         let Some((mut socket, family)) = self.connect_if_loaded().await? else { return Ok(None) };
-        let mut services = Vec::new();
-        // What changes meanwhile is listed as it was, or as it is: nothing is decided by it.
-        let listed = |payload: &[u8]| {
-            if let Listed::Service(key, options) = wire::read_service(payload)? {
-                let counters = read_counters(nested(payload, attribute::SERVICE)?, [10, 12])?;
-                services.push(ListedService { key, options, counters, dests: Vec::new() });
-            }
-            Ok(())
-        };
-        socket.dump(&wire::dump_services(family), listed).await?;
+        let mut services = services_with_counters(&mut socket, family).await?;
         for service in &mut services {
             let key = service.key;
             let listed = |payload: &[u8]| {
@@ -51,6 +42,14 @@ impl Ipvs {
         self.keep(socket, family);
         let stands_still = fs::read_to_string(ESTIMATION).is_ok_and(|value| value.trim() == "0");
         Ok(Some(Listing { version: info.version, table_size: info.table_size, services, stands_still }))
+    }
+
+    /// The services with their counters, but without their servers; `None` where IPVS is not loaded.
+    pub async fn list_services(&mut self) -> Result<Option<Vec<ListedService>>, DataPlaneError> {
+        let Some((mut socket, family)) = self.connect_if_loaded().await? else { return Ok(None) };
+        let services = services_with_counters(&mut socket, family).await?;
+        self.keep(socket, family);
+        Ok(Some(services))
     }
 
     /// For how long idle connections are kept; `None` where IPVS is not loaded.
@@ -85,6 +84,30 @@ impl Ipvs {
         self.keep(socket, family);
         Ok(())
     }
+}
+
+async fn services_with_counters(socket: &mut super::socket::Socket, family: u16) -> Result<Vec<ListedService>, DataPlaneError> {
+    let mut services = Vec::new();
+    // What changes meanwhile is listed as it was, or as it is: nothing is decided by it.
+    let listed = |payload: &[u8]| {
+        if let Listed::Service(key, options) = wire::read_service(payload)? {
+            let counters = read_counters(nested(payload, attribute::SERVICE)?, [10, 12])?;
+            services.push(ListedService { key, options, counters, dests: Vec::new() });
+        }
+        Ok(())
+    };
+    socket.dump(&wire::dump_services(family), listed).await?;
+    Ok(services)
+}
+
+/// The first `most` connections. The table is in hash order, so they are a random sample.
+pub fn sample_connections(most: usize) -> Result<Vec<Connection>, DataPlaneError> {
+    let mut sample = Vec::new();
+    let read = connections::<Option<DataPlaneError>>(|connection| {
+        sample.push(connection);
+        if sample.len() < most { Ok(()) } else { Err(None) }
+    });
+    read.err().flatten().map_or(Ok(sample), Err)
 }
 
 /// Goes through the connections one by one: there may be millions.

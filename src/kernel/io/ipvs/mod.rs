@@ -17,6 +17,7 @@ pub use calls::load_modules;
 pub(crate) use calls::{Ipvs, PROC_FILE};
 pub use filling::{Filled, connections_to};
 pub(crate) use hash_tables::HashTables;
+pub use listing::sample_connections;
 pub(crate) use listing::{TIMEOUT_ATTRIBUTES, connections};
 pub(crate) use slices::{LEAST_SLICE, Slices, size};
 pub(crate) use summary::Summary;

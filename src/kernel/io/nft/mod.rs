@@ -3,6 +3,7 @@
 pub mod accept;
 pub mod batch;
 mod fields;
+mod firewall;
 pub mod handover;
 mod keys;
 pub mod probe_bypass;
@@ -12,4 +13,5 @@ mod socket;
 pub mod source_nat;
 
 pub use batch::Batch;
+pub use firewall::Firewall;
 pub use socket::{NftError, Socket};

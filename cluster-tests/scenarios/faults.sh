@@ -1,0 +1,125 @@
+#!/bin/bash
+# For each of many faults that make clients fail, `health` exits 2 or the service recovers by itself, and `verify` names the causes that it can see.
+# lab: --timeout 1200 --packages nftables,iptables -- it plants and repairs seventeen faults, one after the other
+. "$(dirname "$0")/lib.sh"
+
+# rules KEY…: one service on r1 to r3 with these keys.
+rules() {
+  local n
+  {
+    vips_alone
+    printf '[[service]]\nname = "http"\nvip = "web"\nscheduler = "rr"\ncheck = { type = "http", port = 80, path = "/" }\n'
+    printf '%s\n' "$@"
+    for n in 1 2 3; do printf '[[service.server]]\nname = "r%d"\naddress = "10.0.0.2%d"\n' $n $n; done
+  } >"$SCRATCH/rules.toml"
+  on d1 lvs-agent apply "$SCRATCH/rules.toml" >/dev/null 2>&1 || give_up "the rules are refused: $*"
+  sleep 2
+  settles
+}
+served() { [ "$(value failed "$(on c probe http "http://$VIP/" --every 30 --for 0.3 --timeout 200)")" = 0 ]; }
+health() { on r3 lvs-agent health >"$SCRATCH/health"; }
+critical() { health || [ $? = 2 ] && grep -q '^CRITICAL' "$SCRATCH/health"; }
+handled() { if served; then OUTCOME=recovered; else critical && OUTCOME=$(cat "$SCRATCH/health"); fi; }
+well() { served && not critical; }
+settles() { POLL=0.5 wait_until 40 well || give_up "the cluster does not settle: $(cat "$SCRATCH/health")"; }
+
+PLANTED=0
+# planted NAME: clients fail now. Soon they are served again, or `health` is critical on a bystander.
+planted() {
+  PLANTED=$((PLANTED + 1)) OUTCOME=''
+  expect "$1: clients fail" not served
+  POLL=0.2 expect "$1: it is handled" wait_until 12 handled
+  echo "    after $WAITED ms: ${OUTCOME:-$(cat "$SCRATCH/health")}"
+}
+# names WORDS: `verify` fails and names this cause.
+names() {
+  on d1 lvs-agent verify >"$SCRATCH/verify" 2>&1 && verdict no "verify passes"
+  tr -s ' \n' ' ' <"$SCRATCH/verify" | grep -qE -- "likely cause: [^:]*$1" || cat "$SCRATCH/verify"
+  expect "verify names $1" grep -qE -- "likely cause: [^:]*$1" <(tr -s ' \n' ' ' <"$SCRATCH/verify")
+}
+# each "HOST…" CMD…
+each() { local host && for host in $1; do on "$host" "${@:2}"; done; }
+# chain "HOST…" HOOK BODY: a filter chain. unfiltered "HOST…" removes it.
+chain() { each "$1" nft "table inet fault { chain $2 { type filter hook $2 priority 0; $3; }; }"; }
+unfiltered() { each "$1" nft delete table inet fault && settles; }
+SERVERS="r1 r2 r3" DIRECTORS="d1 d2"
+
+rules 'port = 80'
+expect "health is OK at first" health
+for server in $SERVERS; do crash-web "$server"; done
+planted "all web servers crash"
+for server in $SERVERS; do start-web "$server"; done && settles
+
+for server in $SERVERS; do on d1 lvs-agent disable "$server" >/dev/null 2>&1; done
+planted "all servers are disabled"
+for server in $SERVERS; do on d1 lvs-agent enable "$server" >/dev/null 2>&1; done && settles
+
+on "$(holder)" ipvsadm -C
+planted "the IPVS table is flushed" && settles
+
+active=$(holder)
+chain "$active" input "ip daddr $VIP tcp dport 80 drop"
+planted "the active director drops the port"
+unfiltered "$active"
+
+chain "$DIRECTORS" input "ip daddr $VIP tcp dport 80 reject with tcp reset"
+planted "both directors reject the port"
+unfiltered "$DIRECTORS"
+
+chain "$DIRECTORS" input "ct state invalid drop"
+planted "both directors drop invalid packets"
+names "drops .invalid. packets"
+unfiltered "$DIRECTORS"
+
+each "$DIRECTORS" iptables-nft -A INPUT -m conntrack --ctstate INVALID -j DROP
+planted "the same by iptables"
+names "chain ip filter INPUT"
+each "$DIRECTORS" iptables-nft -F && settles
+
+each "$DIRECTORS" nft "table inet fault { chain taken { type nat hook prerouting priority -100; ip daddr $VIP tcp dport 80 redirect to :9; }; }"
+planted "a DNAT rule takes the port"
+unfiltered "$DIRECTORS"
+
+chain "$SERVERS" input "ip daddr $VIP drop"
+planted "the servers drop packets for the VIP"
+unfiltered "$SERVERS"
+
+chain "$SERVERS" input "ip saddr 10.0.0.10 drop"
+planted "the servers admit the probes but no client"
+unfiltered "$SERVERS"
+
+each "$SERVERS" ip route add blackhole 10.0.0.10
+planted "the servers have no route to the clients"
+each "$SERVERS" ip route del blackhole 10.0.0.10 && settles
+
+rules 'port = 80' 'vip_probe = false'
+chain "$SERVERS" output "ip saddr $VIP ip daddr 10.0.0.10 drop"
+planted "responses are dropped, and nobody probes"
+unfiltered "$SERVERS"
+
+rules 'port = 80' 'floor = 3'
+crash-web r1
+planted "the floor keeps a dead server in"
+start-web r1 && settles
+
+rules 'port = 80' 'forward = "nat"'
+on "$(holder)" sysctl -qw net.ipv4.ip_forward=0
+planted "forwarding is turned off" && settles
+
+chain "$DIRECTORS" forward "policy drop"
+planted "the FORWARD policy is drop"
+names "FORWARD policy"
+unfiltered "$DIRECTORS"
+
+chain "$DIRECTORS" prerouting "ip daddr $VIP tcp dport 80 meta mark set 7"
+rules 'mark = 7'
+each "$DIRECTORS" nft flush chain inet fault prerouting
+planted "the mark rule is gone"
+names "sets the mark 7"
+rules 'port = 80'
+
+power-off d1 && power-off d2
+planted "both directors lose power"
+
+expect_ge faults_planted $PLANTED 12
+expect "no agent has panicked" no_panic

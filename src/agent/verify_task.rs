@@ -1,0 +1,38 @@
+//! Carries out `verify`: asks the members, and adds the likely causes of what fails.
+
+use super::member::Member;
+use crate::{
+    api::AdminError,
+    model::{Condition, NodeName, Scope, Severity},
+    tasks::blocking,
+    verify::{Answer, Finding, Problem, Question, Verification},
+};
+use std::sync::Arc;
+
+/// Verifies the whole cluster, or as `only` sees it. `me` is the node that was asked.
+pub async fn verify(member: Arc<Member>, me: &NodeName, only: Option<NodeName>) -> Result<Verification, AdminError> {
+    let (answers, causes) =
+        tokio::join!(member.ask_machines(only.clone(), Question::Verify), member.ask_machines(only, Question::Causes));
+    let examined: Vec<_> = answers?.into_iter().map(|(node, answer)| (node, answer.and_then(Answer::examined))).collect();
+    let has_findings = examined.iter().any(|(_, examined)| examined.as_ref().is_ok_and(|examined| !examined.findings.is_empty()));
+    let (state, view) = (member.state(), member.view());
+    let mut verification = Verification::of(examined, me).with_services(me, &state, &view);
+    let seen_here = |on, what, fix| Problem { finding: Finding { on, what, fix }, seen_by: [me.clone()].into() };
+    let conditions = blocking(move || member.conditions()).await;
+    let is_failing = has_findings || conditions.iter().any(affects_forwarding);
+    // The members' own checks can pass while clients fail.
+    if verification.problems.is_empty() {
+        let critical = conditions.into_iter().filter(|condition| condition.severity == Severity::Critical);
+        verification.problems.extend(critical.map(|condition| seen_here(condition.subject, condition.message, condition.fix)));
+    }
+    for (node, causes) in causes? {
+        // A node that does not respond is a problem already, and an older release knows no causes.
+        verification.add_causes(&node, causes.and_then(Answer::causes).unwrap_or_default(), is_failing);
+    }
+    Ok(verification)
+}
+
+/// Includes a director that lost its VIP to a failed probe, and so still has the cause.
+fn affects_forwarding(condition: &Condition) -> bool {
+    matches!(condition.scope, Scope::Service | Scope::Vip) && condition.severity > Severity::Info
+}
