@@ -1,5 +1,6 @@
 //! The settings that the agent holds, in groups, for as long as it needs them (Linux's ip-sysctl.rst, ipvs-sysctl.rst). Pure.
 
+pub mod director;
 pub mod forwarding;
 pub mod source_nat;
 

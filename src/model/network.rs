@@ -13,6 +13,8 @@ const MAX_INTERFACES: usize = 20;
 const MAX_ADDRESSES: usize = 12;
 /// Most entries of `[interfaces]` in agent.toml that are gossiped.
 const MAX_CALLED: usize = 8;
+/// Most interfaces in a VRF that are gossiped.
+const MAX_IN_VRF: usize = 8;
 /// Most missing modules that are gossiped.
 const MAX_MODULES: usize = 24;
 /// Longest name of an interface (`IFNAMSIZ`), and of the modules that matter here.
@@ -53,6 +55,9 @@ pub struct NodeNetwork {
     /// No interface has the agent's address together with a network: it is a /32 or /128, or on `lo`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub off_network: bool,
+    /// Those of its interfaces that are in a VRF.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub in_vrf: BTreeSet<String>,
 }
 
 impl NodeNetwork {
@@ -78,6 +83,7 @@ impl NodeNetwork {
         Self {
             // An interface whose name is left out may be the one that is meant.
             more: self.more || known.len() < self.interfaces.len() || self.called.len() > MAX_CALLED,
+            in_vrf: self.in_vrf.intersection(&known).take(MAX_IN_VRF).cloned().collect(),
             interfaces: known,
             addresses: self.addresses.iter().take(MAX_ADDRESSES).copied().collect(),
             more_addresses: self.more_addresses || self.addresses.len() > MAX_ADDRESSES,
@@ -96,6 +102,7 @@ impl NodeNetwork {
         self.interfaces.len() <= MAX_INTERFACES
             && self.addresses.len() <= MAX_ADDRESSES
             && self.called.len() <= MAX_CALLED
+            && self.in_vrf.is_subset(&self.interfaces)
             && self.missing_modules.len() <= MAX_MODULES
             && self.interfaces.iter().chain(configured).chain(&self.missing_modules).all(|name| is_name(name))
     }

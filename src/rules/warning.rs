@@ -168,6 +168,22 @@ pub enum Warning {
         /// The director that got the answer.
         seen_by: NodeName,
     },
+    /// IPVS cannot translate the responses of a service with `one_packet`.
+    OnePacketWithNat {
+        /// The service.
+        service: ServiceName,
+    },
+    /// A VIP is in a VRF, and a server is on none of the director's networks.
+    ServerIsBeyondVrf {
+        /// The service.
+        service: ServiceName,
+        /// The first such server.
+        server: IpAddr,
+        /// A director.
+        node: NodeName,
+        /// Its interface in the VRF.
+        interface: String,
+    },
 }
 
 /// A director that lacks the interface on which it would put a group.
@@ -307,6 +323,16 @@ impl Warning {
                 f,
                 "server {service}/{server}: the tunnel has no room for long packets: {director} sends up to {directors_mtu} bytes, and {node} takes {mtu}; \
                  give both interfaces the same MTU (`ip link`)"
+            ),
+            Warning::OnePacketWithNat { service } => write!(
+                f,
+                "service {service}: with `one_packet` the kernel does not translate responses, so clients get none; \
+                 remove `one_packet`, or forward by \"dr\" or \"tun\", unless clients expect no response"
+            ),
+            Warning::ServerIsBeyondVrf { service, server, node, interface } => write!(
+                f,
+                "service {service}: {interface} of {node} is in a VRF, but IPVS looks for the route to {server} in the main table; \
+                 make sure that there is one (`ip route get {server}` on each director)"
             ),
             Warning::VipIsOutside { vip, address, node, interface, networks } => {
                 let none = if address.is_ipv4() { "no IPv4 network" } else { "no IPv6 network" };

@@ -15,6 +15,8 @@ use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
 };
 
+mod kernel_limits;
+
 /// Most services, and most servers of each, whose observers are worked out: that takes a hash for each member.
 const LOOKED_AT: usize = 20;
 
@@ -35,6 +37,7 @@ pub fn warnings(rules: &RuleSet, state: &ClusterState, view: &ClusterView) -> Ve
     found.extend(known.interfaces(rules));
     found.extend(known.addresses(rules));
     found.extend(known.narrow_tunnels(rules));
+    found.extend(known.kernel_limits(rules));
     found.extend(rules.targets().filter(|(_, _, server)| !server.agentless).filter_map(|(target, _, server)| {
         match state.node_of(server) {
             None => Some(Warning::ServerIsNoMember { service: target.service, server: target.server, address: server.address }),

@@ -70,6 +70,8 @@ impl PartPlaces {
             | Warning::SomeDirectorsLackInterface { vip, .. }
             | Warning::VipNamesNoDirectors { vip, .. } => self.vips.get(vip),
             Warning::NodesLackModule { service, .. }
+            | Warning::OnePacketWithNat { service }
+            | Warning::ServerIsBeyondVrf { service, .. }
             | Warning::ObserversLackScripts { service, .. }
             | Warning::ObserversLackInterface { service, .. }
             | Warning::ObserversLackAddress { service, .. } => self.services.get(service),

@@ -26,6 +26,7 @@ use std::{
 
 mod error;
 mod several;
+mod vrf;
 
 pub use error::AddressError;
 

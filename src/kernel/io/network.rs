@@ -27,7 +27,8 @@ impl Addresses {
         let lasting = self.list().await?.into_iter().filter(is_lasting);
         let (told, others): (Vec<_>, Vec<_>) = lasting.partition(|found| is_own(found) && !is_unheard(found));
         let addresses = told.into_iter().map(|found| found.address).collect();
-        Ok(NodeNetwork { interfaces, addresses, more_addresses: !others.is_empty(), ..NodeNetwork::default() })
+        let in_vrf = self.vrf_tables().await?.into_keys().collect();
+        Ok(NodeNetwork { interfaces, in_vrf, addresses, more_addresses: !others.is_empty(), ..NodeNetwork::default() })
     }
 
     /// Whether an interface other than `lo` has this address together with a network, so that it is a way to others there.

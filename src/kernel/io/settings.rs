@@ -1,12 +1,13 @@
 //! Reads and sets what the agent holds for as long as it needs it, with the values from before kept on disk.
 
+mod director;
 mod forwarding;
 mod legacy;
 
 use super::{
     address::Addresses,
     ipvs::{Ipvs, TIMEOUT_ATTRIBUTES},
-    nft::{NftError, accept, segments, source_nat},
+    nft::{NftError, accept, segments},
     sync_binding::SyncBindings,
     tunnels::{gue_ports, link_state, set_gue_port},
 };
@@ -18,10 +19,10 @@ use crate::{
         settings::{
             ALL_RP_FILTER, ARP_SILENCE, GUE_PORTS, IPVS_ALONE, IPVS_SYSCTLS, IPVS_TIMEOUTS, LINKS, LOCAL_PORTS, NOT_TAKEN,
             OwnTunnel, RESCHEDULING, SEGMENTS, SYNC_DAEMONS, TAKEN, UP, forwarding::loose_rp_filter, is_alike,
-            source_nat::SOURCE_NAT,
         },
     },
 };
+use director::DirectorSetting;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -78,13 +79,22 @@ pub struct Settings {
     addresses: Addresses,
     /// This kernel cannot have clients send what fits into a tunnel ([`SEGMENTS`]). All but the longest packets pass nevertheless.
     lacks_segments: Arc<AtomicBool>,
+    /// This kernel has refused the table for local clients.
+    lacks_local_clients: Arc<AtomicBool>,
 }
 
 impl Settings {
     /// Former values are recorded in the agent's data directory.
     pub fn open(data_dir: &Path, addresses: Addresses) -> Self {
         let (directory, boot_id) = (SYSCTLS.into(), "/proc/sys/kernel/random/boot_id".into());
-        Self { directory, boot_id, record: data_dir.join(RECORD), addresses, lacks_segments: Arc::default() }
+        Self {
+            directory,
+            boot_id,
+            record: data_dir.join(RECORD),
+            addresses,
+            lacks_segments: Arc::default(),
+            lacks_local_clients: Arc::default(),
+        }
     }
 
     /// The present values of all that the agent may hold at any time, and of what it holds now, as far as this kernel has them.
@@ -106,6 +116,7 @@ impl Settings {
                 value.push_str(OUTDATED);
             }
         }
+        present.extend(self.vrf_tables().await?);
         self.flag_unwanted_routers(&mut present)?;
         Ok(present)
     }
@@ -145,8 +156,7 @@ impl Settings {
         let is_its_own = matches!(Place::of(name), Place::Segments(..) | Place::OwnTunnel(..));
         if let Some(family) = forwarding::switched_by(name) {
             self.stop_forwarding(family, name, &former, &record)?;
-        } else if matches!(Place::of(name), Place::SourceNat(_)) {
-            // An older version may have recorded it in another format.
+        } else if matches!(Place::of(name), Place::Director(_)) {
             self.write(name, "").await?;
         } else if is_its_own || self.value(name).await?.is_some_and(|present| is_alike(name, &present, &ours)) {
             self.write(name, &former).await?;
@@ -204,7 +214,7 @@ impl Settings {
                 let taken = gue_ports().await?.contains(&(family, port));
                 Ok(Some(if taken { TAKEN } else { NOT_TAKEN }.to_owned()))
             }
-            Place::SourceNat(family) => Ok(Some(source_nat::read(family).map_err(unchanged("read the source NAT table"))?)),
+            Place::Director(setting) => self.director_value(name, setting).await.map(Some),
             Place::IpvsAlone(family) => Ok(Some(listed(&accept::vips(family).map_err(unchanged(TO_IPVS))?))),
             Place::Segments(..) if self.lacks_segments.load(Relaxed) => {
                 let ours = self.record()?.and_then(|record| record.values.get(name).map(|(_, ours)| ours.clone()));
@@ -243,10 +253,7 @@ impl Settings {
                 self.addresses.set_own_tunnel(tunnel, at, value == UP).await.map_err(DataPlaneError::Interface)
             }
             Place::GuePort(family, port) => set_gue_port(family, port, value == TAKEN).await,
-            Place::SourceNat(family) => {
-                let sets = source_nat::Sets::parse(family, value).ok_or(DataPlaneError::Malformed("a source NAT element"))?;
-                source_nat::write(family, &sets).map_err(unchanged("write the source NAT table"))
-            }
+            Place::Director(setting) => self.write_director(setting, value).await,
             Place::IpvsAlone(family) => {
                 accept::set_vips(family, &values(value, "a VIP that is no address")?).map_err(unchanged(TO_IPVS))
             }
@@ -284,7 +291,7 @@ enum Place<'a> {
     /// With the address at which it takes packets.
     OwnTunnel(OwnTunnel, IpAddr),
     GuePort(Family, u16),
-    SourceNat(Family),
+    Director(DirectorSetting),
     IpvsAlone(Family),
     /// With an interface.
     Segments(Family, &'a str),
@@ -306,8 +313,8 @@ impl<'a> Place<'a> {
         if let Some(link) = name.strip_prefix(LINKS) {
             return Place::Link(link);
         }
-        if let Some((family, _)) = SOURCE_NAT.iter().find(|(_, of_family)| *of_family == name) {
-            return Place::SourceNat(*family);
+        if let Some(setting) = DirectorSetting::of(name) {
+            return Place::Director(setting);
         }
         if let Some((family, _)) = IPVS_ALONE.iter().find(|(_, of_family)| *of_family == name) {
             return Place::IpvsAlone(*family);

@@ -71,6 +71,8 @@ impl Addresses {
             LinkAttribute::Address(mac.0.to_vec()),
             LinkAttribute::LinkInfo(vec![LinkInfo::Kind(InfoKind::MacVlan), LinkInfo::Data(bridged)]),
         ];
+        // Packets for its VIPs must arrive in the VRF of the interface.
+        message.attributes.extend(self.vrf_of(interface).await.map(|vrf| LinkAttribute::Controller(vrf.index)));
         match self.request(RouteNetlinkMessage::NewLink(message), NLM_F_CREATE | NLM_F_EXCL).await {
             Err(error) if error.raw_os_error() != Some(libc::EEXIST) => return Err(refused(error)),
             Ok(_) | Err(_) => {}

@@ -1,7 +1,7 @@
-//! Relaxes a strict `rp_filter` on the interface where a real server receives clients' packets. Pure.
-//!
-//! With direct routing and NAT, packets keep the client's source address and arrive from the
-//! director, while the route to the client may use another interface. Strict mode drops them.
+//! Loosens the routing restrictions between director and servers that would stop clients' packets:
+//! a VRF on a director, and a strict `rp_filter` on a real server. Pure.
+
+mod vrf;
 
 use super::{DesiredInput, served_here};
 use crate::{
@@ -10,9 +10,16 @@ use crate::{
 };
 use std::collections::BTreeSet;
 
-/// Loose mode for each such interface that is strict. The kernel takes the greater of `all` and the
-/// interface's own value, so other interfaces stay as they are.
+/// The settings for both roles.
 pub(super) fn loosened(input: &DesiredInput<'_>) -> Vec<Setting> {
+    [vrf::settings(input), rp_filters(input)].concat()
+}
+
+/// With direct routing and NAT, packets keep the client's source address and arrive from the
+/// director, while the route to the client may use another interface. Strict mode drops them, so the
+/// receiving interface gets loose mode. The kernel takes the greater of `all` and the interface's
+/// own value, so other interfaces stay strict.
+fn rp_filters(input: &DesiredInput<'_>) -> Vec<Setting> {
     let services = input.state.rules.services.values().filter(|_| input.roles.has(Role::RealServer));
     let own = services.flat_map(|service| served_here(input, service));
     let own = own.filter(|own| own.address.is_ipv4() && matches!(own.forward, ForwardMethod::Dr | ForwardMethod::Nat));

@@ -4,6 +4,8 @@
 //! IPv6 has only the sysctl for all services, so there the table shields those whose responses
 //! bypass the director: conntrack would call their packets invalid, and delay a reused port by 1 s.
 
+mod local_clients;
+
 use super::{Desired, DesiredInput, dest_key, service_keys, with_sorry_server};
 use crate::{
     kernel::{
@@ -27,6 +29,7 @@ pub(super) fn is_flagged(server: &RealServer) -> bool {
 
 /// Adds the tables and sysctls. `chosen` are the settings of the cluster file.
 pub(super) fn translate(input: &DesiredInput<'_>, chosen: &[Setting], desired: &mut Desired) {
+    desired.settings.extend(local_clients::settings(input, desired));
     let mut servers = BTreeSet::new();
     for service in services(input).filter(|service| has(service, ForwardMethod::SourceNat)) {
         let keys = service_keys(&input.state, service);

@@ -13,6 +13,7 @@ use crate::{
 use std::sync::Arc;
 
 mod connection_sync;
+mod director;
 mod histories;
 mod ipvs_alone;
 mod maintenance;

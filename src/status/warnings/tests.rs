@@ -8,7 +8,7 @@ use crate::{
 };
 
 /// d1 and d2 with eth0, r1 and r2; all are heard, d1 holds `front`.
-fn well() -> (ClusterState, ClusterView) {
+pub(super) fn well() -> (ClusterState, ClusterView) {
     let state = cluster();
     let node = |name: &NodeName| {
         let network = NodeNetwork { interfaces: ["eth0".to_owned(), "lo".to_owned()].into(), ..NodeNetwork::default() };
@@ -20,7 +20,7 @@ fn well() -> (ClusterState, ClusterView) {
     (state, view)
 }
 
-fn network<'a>(view: &'a mut ClusterView, node: &str) -> &'a mut NodeNetwork {
+pub(super) fn network<'a>(view: &'a mut ClusterView, node: &str) -> &'a mut NodeNetwork {
     view.nodes.get_mut(&name(node)).unwrap().network.as_mut().unwrap()
 }
 
@@ -30,7 +30,7 @@ fn on(interface: &str) -> RuleSet {
     rules
 }
 
-fn said(rules: &RuleSet, state: &ClusterState, view: &ClusterView) -> Vec<String> {
+pub(super) fn said(rules: &RuleSet, state: &ClusterState, view: &ClusterView) -> Vec<String> {
     warnings(rules, state, view).iter().map(ToString::to_string).collect()
 }
 

@@ -22,6 +22,10 @@ pub enum Field {
     Mark,
     /// `meta l4proto`
     Protocol,
+    /// `ip saddr`
+    Source,
+    /// `th sport`
+    SourcePort,
     /// `ip daddr`
     Destination,
     /// `th dport`
@@ -57,8 +61,8 @@ impl Field {
             let mut bytes = match field {
                 Field::Mark => value.parse::<u32>().ok()?.to_ne_bytes().to_vec(),
                 Field::Protocol => vec![protocol_byte(Protocol::ALL.into_iter().find(|known| known.to_string() == value)?)],
-                Field::Destination | Field::OriginalDestination => octets(value.parse().ok()?),
-                Field::Port | Field::OriginalPort => value.parse::<u16>().ok()?.to_be_bytes().to_vec(),
+                Field::Source | Field::Destination | Field::OriginalDestination => octets(value.parse().ok()?),
+                Field::SourcePort | Field::Port | Field::OriginalPort => value.parse::<u16>().ok()?.to_be_bytes().to_vec(),
             };
             bytes.resize(field.bytes(family) as usize, 0);
             key.extend(bytes);
@@ -74,16 +78,36 @@ impl Field {
             values.push(match field {
                 Field::Mark => u32::from_ne_bytes(*bytes.first_chunk()?).to_string(),
                 Field::Protocol => Protocol::ALL.into_iter().find(|known| protocol_byte(*known) == bytes[0])?.to_string(),
-                Field::Destination | Field::OriginalDestination => address(bytes)?.to_string(),
-                Field::Port | Field::OriginalPort => u16::from_be_bytes(*bytes.first_chunk()?).to_string(),
+                Field::Source | Field::Destination | Field::OriginalDestination => address(bytes)?.to_string(),
+                Field::SourcePort | Field::Port | Field::OriginalPort => u16::from_be_bytes(*bytes.first_chunk()?).to_string(),
             });
         }
         Some(values.join(","))
     }
 
+    /// The expression that writes the first register to this address of the packet, and corrects
+    /// the checksums (`NFTA_PAYLOAD_*`).
+    pub fn store(self, family: Family) -> Attributes {
+        let place = [(5, FIRST_REGISTER), (2, 1), (3, self.address_offset(family)), (4, self.bytes(family))];
+        // Only IPv4 has a header checksum; that of TCP and UDP covers the addresses in both families.
+        let checksums = [(6, by_family(family, 1, 0)), (7, by_family(family, 10, 0)), (8, 1)];
+        let data =
+            place.into_iter().chain(checksums).fold(Attributes::default(), |data, (kind, value)| number(data, kind, value));
+        expression("payload", &data)
+    }
+
+    /// Where the source or destination address is in the IP header.
+    fn address_offset(self, family: Family) -> u32 {
+        if self == Field::Source { by_family(family, 12, 8) } else { by_family(family, 16, 24) }
+    }
+
     /// Its length in a key, padded to whole registers.
     fn bytes(self, family: Family) -> u32 {
-        if family == Family::V6 && matches!(self, Field::Destination | Field::OriginalDestination) { 16 } else { 4 }
+        if family == Family::V6 && matches!(self, Field::Source | Field::Destination | Field::OriginalDestination) {
+            16
+        } else {
+            4
+        }
     }
 
     /// nft's `TYPE_*`.
@@ -91,8 +115,8 @@ impl Field {
         match self {
             Field::Mark => 19,
             Field::Protocol => 12,
-            Field::Destination | Field::OriginalDestination => by_family(family, 7, 8),
-            Field::Port | Field::OriginalPort => 13,
+            Field::Source | Field::Destination | Field::OriginalDestination => by_family(family, 7, 8),
+            Field::SourcePort | Field::Port | Field::OriginalPort => 13,
         }
     }
 
@@ -103,7 +127,8 @@ impl Field {
         match self {
             Field::Mark => expression("meta", &keyed(3)),      // NFT_META_MARK
             Field::Protocol => expression("meta", &keyed(16)), // NFT_META_L4PROTO
-            Field::Destination => load(register, 1, by_family(family, 16, 24), self.bytes(family)),
+            Field::Source | Field::Destination => load(register, 1, self.address_offset(family), self.bytes(family)),
+            Field::SourcePort => load(register, 2, 0, 2),
             Field::Port => load(register, 2, 2, 2),
             Field::OriginalDestination => original(by_family(family, 20, 22)), // NFT_CT_DST_IP, NFT_CT_DST_IP6
             Field::OriginalPort => original(12),                               // NFT_CT_PROTO_DST

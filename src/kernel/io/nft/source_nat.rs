@@ -11,16 +11,19 @@
 //! [`CHAINS`] has all rules. A rule exists only while its set has elements, and a chain only while
 //! it has rules.
 
+pub mod local_clients;
+pub mod sets;
+
 use super::{
     Batch, NftError, Socket,
-    batch::{ACCEPT, NEW_CHAIN, NEW_RULE, NEW_SET, chain, expression, lookup, named, number, rule, verdict},
+    batch::{ACCEPT, NEW_CHAIN, NEW_RULE, NEW_SET, chain, expression, lookup, rule, verdict},
     fields::{FIRST_REGISTER, Field},
-    keys::{add_keys, keys},
+    keys::add_keys,
 };
 use crate::kernel::{Family, io::ipvs::frame::Attributes};
 use Field::{Destination, Mark, OriginalDestination, OriginalPort, Port, Protocol};
 use netlink_packet_core::{NLM_F_APPEND, NLM_F_CREATE, NLM_F_REQUEST};
-use std::collections::{BTreeMap, BTreeSet};
+use sets::{Layouts, Sets, definition, protocol};
 
 const TABLE: &str = "lvs-agent-nat";
 const SERVERS: &str = "masqueraded";
@@ -86,43 +89,14 @@ const CHAINS: [Chain; 3] = [
     },
 ];
 
-/// The keys of each set that has any.
-pub struct Sets(BTreeMap<&'static str, Vec<Vec<u8>>>);
-
-impl Sets {
-    /// Parses the value of a setting. `None`: an element fits no set.
-    pub fn parse(family: Family, value: &str) -> Option<Self> {
-        let (mut sets, layouts) = (BTreeMap::<_, Vec<_>>::new(), layouts());
-        for element in value.split_whitespace() {
-            let (name, key) = element.split_once('=')?;
-            let (name, fields) = layouts.get_key_value(name)?;
-            sets.entry(*name).or_default().push(Field::encode(fields, family, key)?);
-        }
-        Some(Self(sets))
-    }
-}
-
 /// The fields of each set, by name.
-fn layouts() -> BTreeMap<&'static str, &'static [Field]> {
+pub fn layouts() -> Layouts {
     CHAINS.iter().flat_map(|chain| chain.rules).map(|(fields, set, _)| (*set, *fields)).collect()
-}
-
-/// `NFPROTO_*`
-const fn protocol(family: Family) -> u8 {
-    match family {
-        Family::V4 => 2,
-        Family::V6 => 10,
-    }
 }
 
 /// The table's contents as the value of a setting; empty if there is no table.
 pub fn read(family: Family) -> Result<String, NftError> {
-    let mut elements = BTreeSet::new();
-    for (set, fields) in layouts() {
-        let keys = keys(protocol(family), TABLE, set)?;
-        elements.extend(keys.iter().filter_map(|key| Some(format!("{set}={}", Field::decode(fields, family, key)?))));
-    }
-    Ok(Vec::from_iter(elements).join(" "))
+    Sets::read(&layouts(), family, TABLE)
 }
 
 /// Replaces the table in one transaction. Without elements it is removed.
@@ -140,9 +114,7 @@ fn batch(family: Family, Sets(sets): &Sets, first: u32) -> Batch {
     }
     batch.make_table(protocol, TABLE);
     for (name, keys) in sets {
-        let (kind, length) = Field::key_type(layouts[name], family);
-        let set = number(number(number(named(TABLE).put_text(2, name), 3, 0), 4, kind), 5, length);
-        batch.put(NEW_SET, NLM_F_REQUEST | NLM_F_CREATE, protocol, &number(set, 10, id(name)));
+        batch.put(NEW_SET, NLM_F_REQUEST | NLM_F_CREATE, protocol, &definition(TABLE, name, id(name), layouts[name], family));
         add_keys(&mut batch, protocol, TABLE, name, keys);
     }
     let is_in = |fields, set| [Field::load(fields, family), vec![lookup(FIRST_REGISTER, set, id(set), false)]].concat();
@@ -190,7 +162,7 @@ mod tests {
             elements.extend([mark, port, all].into_iter().flat_map(|key| [Element::Plain(key, server), Element::OneWay(key)]));
             elements.extend([port, all].map(Element::Untracked));
             let value = tables(&elements).remove(0).value;
-            let sets = Sets::parse(family, &value).unwrap();
+            let sets = Sets::parse(&layouts(), family, &value).unwrap();
             let text = |(set, keys): (&&str, &Vec<Vec<u8>>)| {
                 format!("{set}={}", Field::decode(layouts()[set], family, &keys[0]).unwrap())
             };

@@ -1,0 +1,182 @@
+//! Lets programs on the active director use its own services with direct routing or tunnels.
+//!
+//! The kernel gives such a connection the VIP as its source, so the server, which has the VIP too,
+//! answers itself. This table swaps the source for the director's address before IPVS sees it, and
+//! swaps it back in responses. Conntrack cannot do that, because IPVS comes before source NAT.
+//!
+//! ```text
+//! table ip lvs-agent-local-10.0.0.11 {
+//!     chain requests {    # output, before conntrack and IPVS
+//!         oif != "lo" accept
+//!         ip saddr 10.0.0.11 delete @flows { REQUEST }
+//!         tcp flags ! syn REQUEST != @flows accept
+//!         SOURCE @services DESTINATION @services update @flows { REQUEST } ip saddr set 10.0.0.11
+//!     }
+//!     chain relay {       # prerouting, IPv4 only
+//!         ip daddr 10.0.0.11 RESPONSE @flows fib saddr type local ip daddr set ip saddr ip saddr set 10.0.0.21
+//!     }
+//!     chain responses {   # input, after IPVS
+//!         ip daddr 10.0.0.11 RESPONSE @flows fib saddr type local ip daddr set ip saddr
+//!         ip saddr @relay RELAYED @flows ip saddr set ip daddr
+//!     }
+//! }
+//! ```
+//! IPv4 routing drops a packet from a local address. So a response borrows a server's address until
+//! it has been routed, which spares `accept_local` and the spoofed packets that it would admit.
+
+use super::sets::{Layouts, Sets, definition, protocol};
+use crate::kernel::io::nft::{
+    Batch, NftError, Socket,
+    batch::{
+        ACCEPT, DELETE_ELEMENTS, NEW_CHAIN, NEW_RULE, NEW_SET, chain, expression, load, lookup, named, number, octets, rule,
+        verdict,
+    },
+    fields::{FIRST_REGISTER as REGISTER, Field},
+    keys::add_keys,
+};
+use crate::kernel::{Family, io::ipvs::frame::Attributes};
+use Field::{Destination, Port, Protocol, Source, SourcePort};
+use netlink_packet_core::{NLM_F_APPEND, NLM_F_CREATE, NLM_F_REQUEST};
+use std::{net::IpAddr, time::Duration};
+
+const SERVICES: &str = "services";
+const RELAY: &str = "relay";
+const FLOWS: &str = "flows";
+/// Their numbers in a batch are their positions, from 1.
+const SETS: [(&str, &[Field]); 3] = [(SERVICES, &[Destination, Protocol, Port]), (RELAY, &[Source]), (FLOWS, REQUEST)];
+/// The key of a flow: VIP, protocol, the service's port and the client's.
+const REQUEST: &[Field] = &[Destination, Protocol, Port, SourcePort];
+const RESPONSE: &[Field] = &[Source, Protocol, SourcePort, Port];
+const RELAYED: &[Field] = &[Destination, Protocol, SourcePort, Port];
+/// A flow is forgotten after this time without a request, as in IPVS by default.
+const IDLE: Duration = Duration::from_mins(15);
+const DELETE_RULES: u16 = NEW_RULE + 2; // NFT_MSG_DELRULE
+const BEFORE_RAW: i32 = -310;
+const AFTER_IPVS: i32 = 120;
+
+fn table_of(own: IpAddr) -> String {
+    format!("lvs-agent-local-{own}").replace(':', ".")
+}
+
+/// The sets that the agent fills.
+pub fn layouts() -> Layouts {
+    SETS.into_iter().filter(|(name, _)| *name != FLOWS).collect()
+}
+
+/// The contents of the table for this address of the director, as the value of a setting.
+pub fn read(own: IpAddr) -> Result<String, NftError> {
+    Sets::read(&layouts(), Family::of(&own), &table_of(own))
+}
+
+/// Updates the table in one transaction; open flows stay. Without elements it is removed.
+pub fn write(own: IpAddr, sets: &Sets) -> Result<(), NftError> {
+    Socket::open()?.commit(|first| batch(own, sets, first))
+}
+
+fn batch(own: IpAddr, Sets(sets): &Sets, first: u32) -> Batch {
+    let (family, table) = (Family::of(&own), &table_of(own));
+    let protocol = protocol(family);
+    let mut batch = Batch::begin(first);
+    if sets.is_empty() {
+        batch.remove_table(protocol, table);
+        return batch.end();
+    }
+    batch.make_table(protocol, table);
+    batch.put(DELETE_RULES, NLM_F_REQUEST, protocol, &named(table));
+    for (name, fields) in SETS {
+        let set = definition(table, name, id(name), fields, family);
+        if name == FLOWS {
+            // `NFT_SET_TIMEOUT | NFT_SET_EVAL`, and the timeout in milliseconds.
+            let set = number(set, 3, 0x30).put(11, &(IDLE.as_secs() * 1000).to_be_bytes());
+            batch.put(NEW_SET, NLM_F_REQUEST | NLM_F_CREATE, protocol, &set);
+        } else {
+            batch.put(NEW_SET, NLM_F_REQUEST | NLM_F_CREATE, protocol, &set);
+            batch.put(DELETE_ELEMENTS, NLM_F_REQUEST, protocol, &named(table).put_text(2, name));
+            add_keys(&mut batch, protocol, table, name, sets.get(name).map_or(&[], Vec::as_slice));
+        }
+    }
+    let relay = sets.get(RELAY).and_then(|keys| keys.first());
+    for (name, hook, priority, rules) in chains(own, relay.map(Vec::as_slice)) {
+        batch.put(NEW_CHAIN, NLM_F_REQUEST | NLM_F_CREATE, protocol, &chain(table, name, "filter", hook, priority));
+        for expressions in rules {
+            batch.put(NEW_RULE, NLM_F_REQUEST | NLM_F_CREATE | NLM_F_APPEND, protocol, &rule(table, name, &expressions));
+        }
+    }
+    batch.end()
+}
+
+type Rule = Vec<Attributes>;
+
+/// Name, `NF_INET_*` hook, priority and rules. A forwarded packet meets one comparison in a chain.
+fn chains(own: IpAddr, relay: Option<&[u8]>) -> Vec<(&'static str, u32, i32, Vec<Rule>)> {
+    let (family, own) = (Family::of(&own), &octets(own));
+    let get = |fields: &[Field]| Field::load(fields, family);
+    let is_in = |fields: &[Field], set| [get(fields), vec![lookup(REGISTER, set, id(set), false)]].concat();
+    let is_own = |field| [get(&[field]), vec![compare(true, own)]].concat();
+    let copy = |from, to: Field| [get(&[from]), vec![to.store(family)]].concat();
+    let set_source = |address: &[u8]| vec![immediate(address), Source.store(family)];
+    let flow = |operation| [get(REQUEST), vec![change_flows(operation)]].concat();
+
+    let not_loopback = vec![output_interface(), compare(false, &1_u32.to_ne_bytes()), verdict(ACCEPT)];
+    let forget = [is_own(Source), flow(2)].concat(); // NFT_DYNSET_OP_DELETE
+    // A connection that began without this table must keep its source.
+    let older = [get(&[Protocol]), lacks_syn(), get(REQUEST), vec![lookup(REGISTER, FLOWS, id(FLOWS), true), verdict(ACCEPT)]];
+    let from_vip_to_vip = [is_in(&[Source, Protocol, Port], SERVICES), is_in(&[Destination, Protocol, Port], SERVICES)].concat();
+    let swap = [from_vip_to_vip, flow(1), set_source(own)].concat(); // NFT_DYNSET_OP_UPDATE
+    let swap_back = [is_own(Destination), is_in(RESPONSE, FLOWS), source_is_local(), copy(Source, Destination)].concat();
+
+    let mut chains = vec![("requests", 3, BEFORE_RAW, vec![not_loopback, forget, older.concat(), swap])];
+    let mut responses = vec![swap_back.clone()];
+    if let Some(relay) = relay {
+        chains.push(("relay", 0, BEFORE_RAW, vec![[swap_back, set_source(relay)].concat()]));
+        responses.push([is_in(&[Source], RELAY), is_in(RELAYED, FLOWS), copy(Destination, Source)].concat());
+    }
+    chains.push(("responses", 1, AFTER_IPVS, responses));
+    chains
+}
+
+fn id(set: &str) -> u32 {
+    (1..).zip(SETS).find(|(_, (name, _))| *name == set).map_or(0, |(id, _)| id)
+}
+
+/// Most expressions name their register first.
+fn on_register() -> Attributes {
+    number(Attributes::default(), 1, REGISTER)
+}
+
+/// `NFTA_DATA_VALUE`
+fn data(bytes: &[u8]) -> Attributes {
+    Attributes::default().put(1, bytes)
+}
+
+/// `NFTA_CMP_*`
+fn compare(equal: bool, bytes: &[u8]) -> Attributes {
+    expression("cmp", &number(on_register(), 2, u32::from(!equal)).nest(3, &data(bytes)))
+}
+
+/// `NFTA_IMMEDIATE_*`
+fn immediate(bytes: &[u8]) -> Attributes {
+    expression("immediate", &on_register().nest(2, &data(bytes)))
+}
+
+/// `NFT_META_OIF`
+fn output_interface() -> Attributes {
+    expression("meta", &number(on_register(), 2, 5))
+}
+
+/// With the protocol in the register: it is TCP, and byte 13 lacks `SYN` (RFC 9293 §3.1).
+fn lacks_syn() -> Rule {
+    let masked = number(number(on_register(), 2, REGISTER), 3, 1).nest(4, &data(&[0x02])).nest(5, &data(&[0]));
+    vec![compare(true, &[6]), load(REGISTER, 2, 13, 1), expression("bitwise", &masked), compare(true, &[0])]
+}
+
+/// `NFT_FIB_RESULT_ADDRTYPE` of `NFTA_FIB_F_SADDR` is `RTN_LOCAL`: this director has the VIP now.
+fn source_is_local() -> Rule {
+    vec![expression("fib", &number(number(on_register(), 2, 3), 3, 1)), compare(true, &2_u32.to_ne_bytes())]
+}
+
+/// `NFTA_DYNSET_*`: set, its number, operation and the key's register.
+fn change_flows(operation: u32) -> Attributes {
+    let set = number(Attributes::default().put_text(1, FLOWS), 2, id(FLOWS));
+    expression("dynset", &number(number(set, 3, operation), 4, REGISTER))
+}

@@ -1,0 +1,55 @@
+//! The named sets of a table as the value of a setting: `set=field,field`, sorted, with spaces between.
+
+use crate::kernel::io::nft::{
+    NftError,
+    batch::{named, number},
+    fields::Field,
+    keys::keys,
+};
+use crate::kernel::{Family, io::ipvs::frame::Attributes};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The fields of each set's key, by the set's name.
+pub type Layouts = BTreeMap<&'static str, &'static [Field]>;
+
+/// The keys of each set that has any.
+pub struct Sets(pub BTreeMap<&'static str, Vec<Vec<u8>>>);
+
+impl Sets {
+    /// Parses the value of a setting. `None`: an element fits no set.
+    pub fn parse(layouts: &Layouts, family: Family, value: &str) -> Option<Self> {
+        let mut sets = BTreeMap::<_, Vec<_>>::new();
+        for element in value.split_whitespace() {
+            let (name, key) = element.split_once('=')?;
+            let (name, fields) = layouts.get_key_value(name)?;
+            sets.entry(*name).or_default().push(Field::encode(fields, family, key)?);
+        }
+        Some(Self(sets))
+    }
+
+    /// The value that the kernel's table amounts to; empty if there is no table.
+    pub fn read(layouts: &Layouts, family: Family, table: &str) -> Result<String, NftError> {
+        let mut elements = BTreeSet::new();
+        for (set, fields) in layouts {
+            let keys = keys(protocol(family), table, set)?;
+            elements.extend(keys.iter().filter_map(|key| Some(format!("{set}={}", Field::decode(fields, family, key)?))));
+        }
+        Ok(Vec::from_iter(elements).join(" "))
+    }
+}
+
+/// `NFPROTO_*`
+pub const fn protocol(family: Family) -> u8 {
+    match family {
+        Family::V4 => 2,
+        Family::V6 => 10,
+    }
+}
+
+/// `NFTA_SET_*`: table, name, key type and length, and the set's number in the batch.
+pub fn definition(table: &str, name: &str, id: u32, fields: &[Field], family: Family) -> Attributes {
+    let (kind, length) = Field::key_type(fields, family);
+    let set = number(number(number(named(table).put_text(2, name), 4, kind), 5, length), 10, id);
+    // nft prints a lone mark byte-swapped unless the set's user data says that it is in host order.
+    if fields == [Field::Mark] { set.put(13, &[&[0, 4][..], &1_u32.to_ne_bytes()].concat()) } else { set }
+}
