@@ -62,6 +62,10 @@ needs() { # VIP
     echo net/ipv4/conf/lo/arp_ignore=1 net/ipv4/conf/all/arp_ignore=1 net/ipv4/conf/lo/arp_announce=2 net/ipv4/conf/all/arp_announce=2
     # What comes out of a tunnel has come another way than answers go, which a strict rp_filter drops.
     [ $FORWARD != tun ] || echo "net/ipv4/conf/$device/rp_filter=2"
+    # So does a client's packet on the VIP's network, if the route to the client uses another interface.
+    for lan in $([ $FORWARD != dr ] || ip -4 route show match "$1" scope link | sed -n 's/^[0-9][^ ]* dev \([^ ]*\).*/\1/p'); do
+      ! grep -qs '[12]' /proc/sys/net/ipv4/conf/all/rp_filter "/proc/sys/net/ipv4/conf/$lan/rp_filter" || echo "net/ipv4/conf/$lan/rp_filter=2"
+    done
   fi
   echo "vip/$1/$device=there"
   # Clients are told to send segments that fit into the tunnel. Last, since shorter ones arrive without it.
@@ -109,9 +113,9 @@ change() { # NAME VALUE: to one of `needs`, or to what was there before
   vip/*) ip addr del "$what/$(prefix "$what")" dev "$on" ;;
   mss/*/nft=) nft delete table "$ip" "$table" ;;
   mss/*/nft=*)
-    # One transaction, which also replaces a table with another size.
+    # One transaction, which also replaces a table with another size. After NAT, a container's response has the VIP as its source, too.
     nft "add table $ip $table; delete table $ip $table; add table $ip $table
-      add chain $ip $table answers { type filter hook output priority -150; }
+      add chain $ip $table answers { type filter hook postrouting priority 110; }
       add rule $ip $table answers $ip saddr $what tcp flags syn tcp option maxseg size set $2"
     ;;
   mss/*)
@@ -133,7 +137,11 @@ change() { # NAME VALUE: to one of `needs`, or to what was there before
   *) echo "$2" >"/proc/sys/$1" ;;
   esac
 }
-clamp() { "${ip}tables" -w 5 -t mangle "$1" OUTPUT -s "$what" -p tcp --tcp-flags SYN SYN -j TCPMSS --set-mss "$2"; } # -A or -D, and a size
+clamp() { # -A or -D, and a size
+  # iptables sees a container's response before NAT has given it the VIP, so this is for all forwarded ones. An older script has not added it.
+  "${ip}tables" -w 5 -t mangle "$1" FORWARD -p tcp --tcp-flags SYN,ACK SYN,ACK -j TCPMSS --set-mss "$2" || [ "$1" = -D ] || return
+  "${ip}tables" -w 5 -t mangle "$1" OUTPUT -s "$what" -p tcp --tcp-flags SYN SYN -j TCPMSS --set-mss "$2"
+}
 
 # Other scripts like this one may need the same. Below $KEPT there is a file for each VIP, with the names of what it needs, and one for each
 # change: its first line says what has been put in place, the others what was there before.
