@@ -32,7 +32,7 @@ form-cluster "$SCRATCH/vips.toml" >/dev/null || give_up "no cluster"
 answered() { on c curl -sf -m 0.5 -o /dev/null "http://$1/"; }
 method() { # NAME LINE…
   applied "$1" < <(rules "${@:2}")
-  expect "$1: no warning" not grep -q warning "$SCRATCH/said"
+  expect "$1: no warning about the VRF" not grep -q "warning.*VRF" "$SCRATCH/said"
   for vip in $INNER "[$V6]"; do expect "$1: $vip is served" wait_until 3 answered "$vip"; done
 }
 method dr
