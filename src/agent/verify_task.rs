@@ -4,6 +4,8 @@ use super::member::Member;
 use crate::{
     api::AdminError,
     model::{Condition, NodeName, Scope, Severity},
+    rules::Warning,
+    status::warnings::warnings,
     tasks::blocking,
     verify::{Answer, Finding, Problem, Question, Verification},
 };
@@ -28,6 +30,12 @@ pub async fn verify(member: Arc<Member>, me: &NodeName, only: Option<NodeName>) 
     for (node, causes) in causes? {
         // A node that does not respond is a problem already, and an older release knows no causes.
         verification.add_causes(&node, causes.and_then(Answer::causes).unwrap_or_default(), is_failing);
+    }
+    for warning in if is_failing { warnings(&state.rules, &state, &view) } else { Vec::new() } {
+        if let Warning::ServerIsBeyondVrf { node, .. } = &warning {
+            let fix = warning.fix().unwrap_or_else(|| format!("see `ip route get SERVER` on {node}"));
+            verification.problems.push(seen_here(node.to_string(), format!("likely cause: {}", warning.fault()), fix));
+        }
     }
     Ok(verification)
 }
