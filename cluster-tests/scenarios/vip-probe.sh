@@ -11,7 +11,7 @@ fault() {
   first=$(holder) && second=$(other "$first")
   firewall "$first" "$2" "$3"
   expect "$1: the VIP moves to $second" wait_until 10 holds "$second"
-  expect_le "$1_moved_ms" "$WAITED" "${BOUND:-5000}"
+  expect_le "$1_moved_ms" "$WAITED" 5000
   expect "$1: the client is served" wait_until 2 serves_client
   expect "$1: $first stays visible" wait_until 2 has r1 "warning director_suspected $first"
 }
@@ -105,7 +105,7 @@ for server in r1 r2 r3; do start-web $server; done
 apply < <(group "\"$VIP\"" '[vip.vrrp]' 'vrid = 5' 'interval = "200ms"' && service http 'port = 80' "$HTTP")
 sleep 3
 expect "VRRP passes" wait_until 15 probes_are passing
-BOUND=6000 fault vrrp input "ip daddr $VIP drop"
+fault vrrp input "ip daddr $VIP drop"
 stop-agent "$first"
 expect_eq "tables of probes after a stop" "$(on "$first" nft list tables | grep -c lvs-agent-probe)" 0
 expect "no agent has panicked" no_panic
