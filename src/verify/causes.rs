@@ -4,7 +4,7 @@
 
 use super::{Finding, Problem, Verification};
 use crate::{
-    kernel::io::nft::Firewall,
+    kernel::io::Firewall,
     model::{ForwardMethod, Listener, NodeName, RealServer, Service, ServiceName},
     rules::{ClusterState, listed},
 };

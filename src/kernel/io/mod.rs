@@ -31,6 +31,6 @@ pub use ipvs::{Filled, connections_to, load_modules, sample_connections};
 pub(crate) use ipvs::{Ipvs, connections};
 pub use linux::{Linux, capabilities};
 pub use nft::handover::{HandoverRules, HandoverTable};
-pub use nft::probe_bypass;
+pub use nft::{Firewall, probe_bypass};
 pub use settings::ipvs_sysctls;
 pub use sync_beacon::{Beacon, BeaconSocket};

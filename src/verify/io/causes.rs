@@ -2,7 +2,7 @@
 
 use crate::{
     base::errors::with_sources,
-    kernel::io::{address::LOOPBACK, nft::Firewall},
+    kernel::io::{Firewall, address::LOOPBACK},
     model::NodeName,
     rules::ClusterState,
     tasks::blocking,
