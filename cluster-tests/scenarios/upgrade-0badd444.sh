@@ -54,6 +54,8 @@ snapshot_to() {
   on d1 bash -c 'for ((n = 0; n < 620; n++)); do echo "url = http://agent/v1/tokens/0123456789abcdef"; done |
     curl -s --unix-socket /run/lvs-agent/agent.sock -X DELETE -K - >/dev/null'
   revision=$(status d1 .cluster.revision)
+  # The leader must have given up any request with that entry, and have purged its log.
+  sleep 2
   mark
   start-agent "$1"
   expect "$1 (${RUNS[$1]}) catches up with $leader (${RUNS[$leader]})" wait_until 30 revision_is "$1" "$revision"
@@ -103,6 +105,6 @@ grep -v " ok" "$LVS_LAB_LOG"/{probe,nat}.log | head -n 10
 expect "no Raft stopped and no worker panicked" not grep -lE "raft stopped|panicked at" "$LVS_LAB_LOG"/*.agent.log
 
 stop-agent r3 && install_on r3 old && start-agent r3
-expect "the old build refuses the finished cluster's log" wait_until 10 problem r3 "has format 16"
+expect "the old build refuses the finished cluster's log" wait_until 10 problem r3 "has format 17"
 stop-agent r3 && on r3 sh -c "rm -rf $DATA/*" && start-agent r3 && wait_until 10 answers r3
-refused "a join of the old build" "protocol version 20" on r3 lvs-agent join "$(address d1)" --token "$(token d1 --roles real-server)"
+refused "a join of the old build" "protocol version 21" on r3 lvs-agent join "$(address d1)" --token "$(token d1 --roles real-server)"

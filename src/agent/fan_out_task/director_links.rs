@@ -8,7 +8,7 @@ use crate::{
 };
 use std::collections::BTreeMap;
 
-/// The directors whose interfaces have been heard. Only a node with the role real-server needs them.
+/// The directors whose interfaces have been heard. Only real servers need them.
 pub(super) fn director_links(roles: &Roles, state: &ClusterState, view: &ClusterView) -> BTreeMap<NodeName, DirectorLink> {
     if !roles.has(Role::RealServer) {
         return BTreeMap::new();

@@ -285,7 +285,7 @@ fn last_resorts(returns: &[&Return]) -> impl Iterator<Item = ReplyRoute> {
 
 /// The fallback without nftables.
 fn by_source_port(Return { endpoint, gateway, .. }: &Return) -> impl Iterator<Item = ReplyRoute> {
-    // SCTP over IPv4 looks for a route before it has a source (`sctp_v4_get_dst`, net/sctp/protocol.c).
+    // SCTP over IPv4 looks for a route before it has a source (`sctp_v4_get_dst`).
     let from_any = (endpoint.protocol == Protocol::Sctp && gateway.is_ipv4()).then_some(Family::V4.unspecified());
     [endpoint.address].into_iter().chain(from_any).filter_map(|address| {
         let endpoint = Endpoint { address, ports: for_rule(endpoint.ports)?, ..*endpoint };

@@ -4,7 +4,7 @@
 //! ```text
 //! prerouting   to a service: goto request
 //! request      from a neighbour with its initial TTL: goto direct
-//!              from a director's MAC: delete FLOW from @direct; if tracked, add it to @via-DIRECTOR
+//!              from a director's MAC: delete FLOW from @direct; if tracked, add to @via-DIRECTOR
 //!              otherwise: goto direct
 //! direct       add FLOW to @direct
 //! output       from a service: goto response
