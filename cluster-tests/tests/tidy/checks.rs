@@ -3,7 +3,7 @@
 use std::fmt;
 
 /// The rooms of `src/`, in dependency order: a room imports only rooms above it.
-const ROOMS: [&str; 32] = [
+const ROOMS: [&str; 33] = [
     "null-histogram",
     "model",
     "clock",
