@@ -66,7 +66,9 @@ chain "$DIRECTORS" input "ip daddr $VIP tcp dport 80 reject with tcp reset"
 planted "both directors reject the port"
 unfiltered "$DIRECTORS"
 
+# A hardened firewall does not pick up connections whose handshake it has not seen.
 chain "$DIRECTORS" input "ct state invalid drop"
+each "$DIRECTORS" sysctl -qw net.netfilter.nf_conntrack_tcp_loose=0
 planted "both directors drop invalid packets"
 names "drops .invalid. packets"
 unfiltered "$DIRECTORS"

@@ -99,6 +99,24 @@ fn no_files_of_a_room_import_each_other_in_a_circle() {
 }
 
 #[test]
+fn every_condition_code_is_documented() {
+    let (root, mut paths) = (root(), Vec::new());
+    files(&root.join("src"), &mut paths);
+    let manual = std::fs::read_to_string(root.join("docs/conditions.md")).expect("the page is there");
+    let mut codes = Vec::new();
+    for text in paths.iter().filter_map(|path| std::fs::read_to_string(path).ok()) {
+        let without_tests = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+        for method in without_tests.split("fn code(&self) -> &'static str {").skip(1) {
+            let body = method.split("\n    }").next().unwrap_or_default();
+            codes.extend(body.split('"').skip(1).step_by(2).map(str::to_owned));
+        }
+    }
+    assert!(codes.len() > 40, "found only {codes:?}");
+    codes.retain(|code| !manual.contains(&format!("`{code}`")));
+    assert_eq!(codes, [""; 0], "missing from docs/conditions.md");
+}
+
+#[test]
 fn what_documents_point_to_is_there() {
     let (root, mut paths) = (root(), Vec::new());
     files(&root, &mut paths);
