@@ -43,6 +43,7 @@ sleep 11
 expect "the preferred director does not take it back" holds "$second"
 on "$second" lvs-agent switchover web --to "$first" >/dev/null
 expect "a switchover to the broken director is undone" wait_until 8 holds "$second"
+expect "it may be tested again 5 s later" wait_until 8 fitness_is r1 "$first 300 service v4 failed through it"
 repair
 
 # With direct routing, conntrack sees one direction only. A bare connect would still succeed.
