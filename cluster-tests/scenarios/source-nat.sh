@@ -44,20 +44,22 @@ others() {
   expect_eq "$1: the client that plain NAT shows by IPv4" "$(peer "$VIP" 9000)" a
   expect_eq "$1: and by IPv6" "$(peer "[$V6]" 9000)" 10
 }
+# Probes through the VIP fail behind a firewall that drops invalid packets, and would move the VIP.
+unprobed() { service "$@" 'vip_probe = false'; }
 plain() {
   group "$VIP" $V6 10.0.0.99 2001:db8::99
-  service direct 'port = 80' && server r1 && server r2 && server6 r1 && server6 r2
-  service web 'port = 8080' 'forward = "nat"' && server r3 'port = 80' && server6 r3 'port = 80'
-  service plain 'port = 9000' 'forward = "nat"' && server r1 && server6 r1
+  unprobed direct 'port = 80' && server r1 && server r2 && server6 r1 && server6 r2
+  unprobed web 'port = 8080' 'forward = "nat"' && server r3 'port = 80' && server6 r3 'port = 80'
+  unprobed plain 'port = 9000' 'forward = "nat"' && server r1 && server6 r1
 }
-snat() { service "$1" "$2" 'forward = "nat"' 'source_nat = true' "${@:3}"; }
+snat() { unprobed "$1" "$2" 'forward = "nat"' 'source_nat = true' "${@:3}"; }
 conntrack() { on "$(holder)" sysctl -n net.ipv4.vs.conntrack; }
 
 expect "the cluster serves at first" wait_until 20 serves
 active=$(holder)
 as_ipv4=$(printf %x $((10 + ${active#d}))) as_ipv6=1${active#d}
-firewall 'new, established'
 applied "without source_nat" < <(plain)
+firewall 'new, established'
 others alone
 
 ipv4() { plain && snat four 'port = 9001' "addresses = [\"$VIP\"]" && server r1 'port = 9000' "weight = $1"; }
@@ -80,7 +82,7 @@ others "beside IPv6"
 with_marks() {
   families
   snat marked 'mark = 3' && server r1 'port = 9000' && server6 r1 'port = 9000'
-  service marked-direct 'mark = 4' && server r2 && server6 r2
+  unprobed marked-direct 'mark = 4' && server r2 && server6 r2
 }
 applied "services by mark" < <(with_marks)
 on r2 socat TCP6-LISTEN:9004,fork,reuseaddr SYSTEM:'read -r line; echo $line' >/dev/null 2>&1 &

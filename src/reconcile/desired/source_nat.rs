@@ -30,6 +30,11 @@ pub(super) fn is_flagged(server: &RealServer) -> bool {
 /// Adds the tables and sysctls. `chosen` are the settings of the cluster file.
 pub(super) fn translate(input: &DesiredInput<'_>, chosen: &[Setting], desired: &mut Desired) {
     desired.settings.extend(local_clients::settings(input, desired));
+    let is_ours = !operator_tracks(input, chosen);
+    if is_ours && input.observed.former_settings.contains_key(CONNTRACK) {
+        // The agent's own conntrack, which may be about to end, is no reason to wait with this setting.
+        desired.settings.iter_mut().filter(|setting| setting.unless == Some(CONNTRACK)).for_each(|setting| setting.unless = None);
+    }
     let mut servers = BTreeSet::new();
     for service in services(input).filter(|service| has(service, ForwardMethod::SourceNat)) {
         let keys = service_keys(&input.state, service);
@@ -40,17 +45,15 @@ pub(super) fn translate(input: &DesiredInput<'_>, chosen: &[Setting], desired: &
     }
     let mut elements = exceptions(input, &servers);
     elements.extend(servers.iter().copied().map(Element::Server));
-    let needs_sysctl = servers.iter().any(SocketAddr::is_ipv6) && !operator_tracks(input, chosen);
+    let needs_sysctl = servers.iter().any(SocketAddr::is_ipv6) && is_ours;
     if needs_sysctl {
         elements.extend(shields(input, desired));
     }
     desired.settings.extend(tables(&elements));
     if needs_sysctl {
         // Rescheduling a reused port costs its first SYN wherever a half-seen connection stays tracked.
-        let reuse = &RESCHEDULING[1];
-        desired.settings.retain(|setting| setting.name != reuse.name);
-        if !elements.iter().any(|element| matches!(element, Element::OneWay(_))) {
-            desired.settings.push(Setting { unless: None, ..reuse.clone() });
+        if elements.iter().any(|element| matches!(element, Element::OneWay(_))) {
+            desired.settings.retain(|setting| setting.name != RESCHEDULING[1].name);
         }
         desired.settings.push(track_all_services());
     }
