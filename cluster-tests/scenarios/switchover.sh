@@ -21,7 +21,7 @@ successor=$(other "$director")
 start lost on c probe tcp "$VIP:80" --every 500 --for 3
 sleep 1
 said on d1 lvs-agent switchover web --to "$successor" --json
-expect "a connection that the other director does not know is counted" carries "null of 1"
+expect "without sync a connection is carried over too" carries "1 of 1"
 join_line lost
 { cat "$LVS_LAB_CLUSTER" && printf '\n[ipvs.sync]\n'; } >"$SCRATCH/synced.toml"
 expect "directors tell each other of connections" said on d1 lvs-agent apply "$SCRATCH/synced.toml"

@@ -12,4 +12,5 @@ boot d1 lvs-agent.service && wait_until 30 active d1 || give_up "the unit does n
 
 warns() { sed 's/"wlc"/"sed"/' "$LVS_LAB_CLUSTER" | on d2 lvs-agent plan - 2>&1 | grep -q 'ip_vs_sed, which d1 cannot load'; }
 expect "plan names the module and the director" wait_until 30 warns
-expect "the unit still hides the usual place" not inside d1 test -e "/proc/$(property d1 MainPID)/root/lib/modules/$(uname -r)"
+unit_root=/proc/$(property d1 MainPID)/root
+expect "the unit still hides the usual place" not inside d1 test -e "$unit_root/lib/modules/$(uname -r)"

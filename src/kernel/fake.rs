@@ -243,6 +243,10 @@ fn perform(kernel: &mut KernelState, step: &Step) -> Result<(), i32> {
             service(kernel, key)?.dests.remove(dest).ok_or(libc::ENOENT)?;
         }
         Step::Setting(SettingStep::Set(name, value)) => {
+            // These stand for nftables tables, which read as empty before they exist.
+            if name.starts_with(super::settings::director::LOCAL_CLIENTS) {
+                kernel.settings.entry(name.clone()).or_default();
+            }
             let present = kernel.settings.get_mut(name).ok_or(libc::ENOENT)?;
             let before = std::mem::replace(present, value.clone());
             kernel.former_settings.entry(name.clone()).or_insert(before);

@@ -43,11 +43,12 @@ const ROOMS: [&str; 33] = [
 const WAITING_ROOMS: [&str; 4] = ["tasks", "cli", "api", "main"];
 
 /// Files of other rooms that wait, or look at the clock, though their name does not say so, and why.
-const WAITING_FILES: [(&str, &str); 16] = [
+const WAITING_FILES: [(&str, &str); 17] = [
     ("src/agent.rs", "the worker from start to stop"),
     ("src/agent/admin.rs", "requests of the API"),
     ("src/agent/answering.rs", "asks by ARP"),
     ("src/agent/authorisation.rs", "reads a watch"),
+    ("src/agent/fan_out_task/sources.rs", "holds the channels of its task"),
     ("src/agent/maintenance.rs", "requests of the API"),
     ("src/agent/member.rs", "starts a member"),
     ("src/agent/orders.rs", "founds and joins"),

@@ -18,7 +18,10 @@ fn the_field_names_are_the_documented_ones() {
         keys(&json["vips"][0]),
         "addresses cannot_hold could_hold elsewhere epoch held_ms holder holders in_place interface less_fit missing mode moved_off name vrrp why_unheld"
     );
-    assert_eq!(keys(&json["services"][0]), "check forward listens name persistence port protocol scheduler servers vip");
+    assert_eq!(
+        keys(&json["services"][0]),
+        "check forward listens name persistence port protocol scheduler servers vip vip_probe"
+    );
     let server = &json["services"][0]["servers"][1];
     assert_eq!(
         keys(server),

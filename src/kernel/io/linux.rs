@@ -2,9 +2,10 @@
 
 use super::{
     address::{AddressError, Addresses, InstalledAddress, LOOPBACK},
-    ipvs::{HashTables, Ipvs, LEAST_SLICE, PROC_FILE, Slices, Summary, size},
+    ipvs::{HashTables, Ipvs, LEAST_SLICE, Slices, Summary, size},
     reply_routes::ReplyFilters,
     settings::Settings,
+    table_size::PROC_FILE,
 };
 use crate::base::{errors::with_sources, shared::Shared};
 use crate::kernel::{

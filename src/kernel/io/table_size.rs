@@ -1,6 +1,5 @@
 //! Reads the sizes and loads of IPVS's connection table and of conntrack, without listing either.
 
-use super::ipvs::PROC_FILE;
 use crate::kernel::table_size::{LoadedTable, PARAMETER, bits_for, is_set_at_boot, is_set_by_modprobe};
 use std::{
     fs::{self, File},
@@ -10,6 +9,8 @@ use std::{
 };
 use tokio::task::yield_now;
 
+/// Exists in every network namespace once the module is loaded.
+pub(crate) const PROC_FILE: &str = "/proc/net/ip_vs";
 /// The search path of modprobe.d(5).
 const MODPROBE_FOLDERS: [&str; 5] =
     ["/etc/modprobe.d", "/run/modprobe.d", "/usr/local/lib/modprobe.d", "/usr/lib/modprobe.d", "/lib/modprobe.d"];

@@ -10,7 +10,8 @@ use crate::{
     base::errors::with_sources,
     kernel::{
         DataPlaneError, Dest, DestKey, IpvsService, IpvsStep, IpvsUse, ServiceKey, ServiceOptions, StepError, StepFailure,
-        hash_order::depends_on_order, io::table_size,
+        hash_order::depends_on_order,
+        io::table_size::{self, PROC_FILE},
     },
     model::network::MODULE_PACKAGES,
 };
@@ -31,8 +32,6 @@ const MODPROBE_CANDIDATES: [&str; 2] = ["/sbin/modprobe", "/usr/sbin/modprobe"];
 const IP_VS: &str = "ip_vs";
 /// Has a directory for each module that is loaded.
 const LOADED: &str = "/sys/module";
-/// Exists in every network namespace once the module is loaded.
-pub(crate) const PROC_FILE: &str = "/proc/net/ip_vs";
 
 /// The IPVS of this network namespace.
 #[derive(Default)]

@@ -13,8 +13,8 @@ mod summary;
 mod tracked;
 pub(crate) mod wire;
 
+pub(crate) use calls::Ipvs;
 pub use calls::load_modules;
-pub(crate) use calls::{Ipvs, PROC_FILE};
 pub use filling::{Filled, connections_to};
 pub(crate) use hash_tables::HashTables;
 pub use listing::sample_connections;
