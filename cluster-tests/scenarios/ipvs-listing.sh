@@ -43,7 +43,8 @@ expect "two more are answered" requests_pass 2
 expect "$first has counted three connections" wait_until 10 counts 3 --node "$first"
 expect "$second has counted two" wait_until 10 counts 2 --node "$second"
 expect "both together have counted five" counts 5 --all
-expect_eq "connections to the service that are shown" "$(shown -t "$VIP:80")" 5
+# The move has copied the first three to the second director.
+expect_eq "connections to the service that are shown" "$(shown -t "$VIP:80")" 8
 expect_eq "connections by another protocol that are shown" "$(shown -u "$VIP:80")" 0
 expect "the service's counters are zeroed" said on d1 lvs-agent ipvs zero -t "$VIP:80" --all
 expect "both have counted nothing since" counts 0 --all

@@ -10,7 +10,7 @@ use crate::{
     gossip::ClusterView,
     model::{
         NodeName, Service, ServiceName, VipName,
-        vip_probe::{Caveat, Clients, HolderEvidence, Layer, ProbeFailure, ProbeObstacle, VipProbeReport, Working},
+        vip_probe::{Caveat, Clients, HolderEvidence, Layer, ProbeFailure, ProbeObstacle, Symptom, VipProbeReport, Working},
     },
     neighbours::{Holder, holders},
     rules::ClusterState,
@@ -200,6 +200,8 @@ fn doubt(failure: &ProbeFailure, passed_before: bool, evidence: Option<HolderEvi
     match evidence {
         Some(HolderEvidence { clients: Clients::Served, .. }) => Some(Doubt::ClientsServed),
         _ if passed_before => None,
+        // With direct routing, a firewall that drops `invalid` packets drops only the probe's FIN.
+        _ if failure.symptom == Symptom::Stalled => Some(Doubt::NeverPassed),
         None => Some(Doubt::NeverPassed),
         Some(HolderEvidence { clients, probes_arrive, .. }) => {
             let is_like_a_client = match failure.caveat {
@@ -265,6 +267,13 @@ mod tests {
         assert_eq!(judge(Some(Caveat::Port), Clients::Absent, true), None);
         assert_eq!(judge(Some(Caveat::Route), Clients::Absent, true), Some(Doubt::NeverPassed));
         assert_eq!(doubt(&failure(Layer::Forwarding), false, None), Some(Doubt::NeverPassed), "an older holder");
+    }
+
+    #[test]
+    fn unanswered_fin_is_critical_only_after_a_pass() {
+        let stalled = ProbeFailure { symptom: Symptom::Stalled, ..failure(Layer::Forwarding) };
+        let evidence = Some(HolderEvidence { probes_arrive: true, ..HolderEvidence::default() });
+        assert_eq!([false, true].map(|passed| doubt(&stalled, passed, evidence)), [Some(Doubt::NeverPassed), None]);
     }
 
     #[test]
