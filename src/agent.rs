@@ -14,6 +14,7 @@ mod hearings;
 mod leaderless;
 mod machine_task;
 mod maintenance;
+mod mark_task;
 mod member;
 mod member_error;
 mod memory_task;

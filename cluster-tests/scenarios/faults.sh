@@ -1,6 +1,6 @@
 #!/bin/bash
 # For each of many faults that make clients fail, `health` exits 2 or the service recovers by itself, and `verify` names the causes that it can see.
-# lab: --timeout 1200 --packages nftables,iptables -- it plants and repairs seventeen faults, one after the other
+# lab: --timeout 1200 --packages nftables,iptables -- it plants and repairs eighteen faults, one after the other
 . "$(dirname "$0")/lib.sh"
 
 # rules KEY…: one service on r1 to r3 with these keys.
@@ -118,6 +118,10 @@ rules 'mark = 7'
 each "$DIRECTORS" nft flush chain inet fault prerouting
 planted "the mark rule is gone"
 names "sets the mark 7"
+
+sed -i 's/^mark = 7/mark = 8\nvip_probe = false/' "$SCRATCH/rules.toml" && on d1 lvs-agent apply "$SCRATCH/rules.toml" >/dev/null 2>&1
+planted "a mark rule never existed, and nobody probes"
+expect "the missing rule is a condition" wait_until 10 problem r3 'no firewall rule sets the mark 8'
 rules 'port = 80'
 
 power-off d1 && power-off d2

@@ -9,7 +9,7 @@ use super::{
     own_counters_task::ZeroCounters,
     recovery_task,
     refusals::refused,
-    security, switchover_task,
+    security, switchover_task, verify_task,
 };
 use crate::{
     api::{
@@ -273,7 +273,7 @@ impl LifecycleAdmin for Agent {
 #[async_trait]
 impl MachinesAdmin for Agent {
     async fn verify(&self, node: Option<NodeName>) -> Result<Verification, AdminError> {
-        super::verify_task::verify(self.member()?, &self.config.node, node).await
+        verify_task::verify(self.member()?, &self.config.node, node).await
     }
 
     async fn ipvs(&self, node: Option<NodeName>) -> Result<Vec<NodeTable>, AdminError> {

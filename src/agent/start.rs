@@ -5,7 +5,7 @@ use super::{
     fitness::OwnFitness,
     handover,
     machine_task::{self, Machine},
-    network_task,
+    mark_task, network_task,
     notify_task::Telling,
     observers_task::SharedObservers,
     parcel_task,
@@ -13,7 +13,7 @@ use super::{
     relocation_task::Relocation,
     replica_task::ReplicaWatch,
     running::{ReconcileTask, Running},
-    sync_flow_task, table_load_task, verdict_task,
+    stall_task, sync_flow_task, table_load_task, verdict_task,
     wires::Wires,
 };
 use crate::{
@@ -172,7 +172,8 @@ impl Parts {
             handover::before_stop(handovers, wires.about_to_stop.clone(), self.guard.clone(), stop)
         });
         self.run("sync flow", |stop| sync_flow_task::run(machine.clone(), stop));
-        self.run("stalled connections", |stop| super::stall_task::run(machine.clone(), stop));
+        self.run("stalled connections", |stop| stall_task::run(machine.clone(), stop));
+        self.run("mark rules", |stop| mark_task::run(machine.clone(), stop));
         let relocation = Relocation { machine: machine.clone(), raft: raft.clone() };
         self.run("relocation", |stop| relocation.run(stop));
         let (report, refilled) = (wires.report.1.clone(), wires.refilled.0.clone());

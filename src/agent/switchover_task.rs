@@ -115,7 +115,8 @@ async fn open_connections(member: &Member, moves: &[MoveByHand]) -> OpenByDirect
     open
 }
 
-/// What becomes of a group's connections between two directors. `are_told`: `to` was sent them, by sync or by a copy.
+/// The fate of a group's connections in a move.
+/// `are_told`: `to` was sent them, by sync or by a copy.
 fn connections(
     open: &OpenByDirector,
     group: &VipName,

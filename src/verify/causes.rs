@@ -59,12 +59,11 @@ impl Causes {
             );
             general.push(cause(what, "set net.ipv4.conf.INTERFACE.rp_filter to 2".to_owned()));
         }
-        let sees_all_marks = is_director && !firewall.computes_marks && !firewall.legacy_tables.contains("mangle");
-        let unmarked = services().filter(|_| sees_all_marks).filter_map(|service| {
+        let unmarked = services().filter(|_| is_director).filter_map(|service| {
             let Listener::Mark(mark) = service.listener else { return None };
             let what = format!("no firewall rule sets the mark {mark} of service {}", service.name);
             let fix = format!("add a rule with `meta mark set {mark}` to a prerouting chain on every director");
-            (!firewall.marks.contains(&mark)).then(|| (service.name.clone(), cause(what, fix)))
+            firewall.cannot_set(mark).then(|| (service.name.clone(), cause(what, fix)))
         });
         Self { general, unmarked: unmarked.collect() }
     }

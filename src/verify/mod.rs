@@ -133,7 +133,7 @@ pub enum Question {
     IpvsState(WantedConnections),
     /// [`Question::Events`], with the kinds that level 1 lacks. For nodes that support level 3.
     EventsAsJson(EventQuery),
-    /// Which of its settings could make a service fail? Older releases do not understand it.
+    /// Lists its settings that could make a service fail. Older releases do not understand it.
     Causes,
 }
 

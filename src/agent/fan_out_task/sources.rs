@@ -17,37 +17,37 @@ use std::{
 };
 use tokio::sync::watch;
 
-/// What the tasks say.
+/// The outputs of the other tasks.
 pub struct Sources {
     /// The replicated state.
     pub state: watch::Receiver<Arc<ClusterState>>,
-    /// Raft of itself.
+    /// Raft's own state.
     pub raft: watch::Receiver<RaftView>,
-    /// What gossip brings.
+    /// The gossip view.
     pub view: watch::Receiver<Arc<ClusterView>>,
-    /// What this node's probes see.
+    /// This node's health check results.
     pub own: watch::Receiver<Arc<BTreeMap<Target, Observation>>>,
-    /// What it knows of its own services.
+    /// The state of the servers on this machine.
     pub own_services: watch::Receiver<OwnWords>,
     /// Its probes start late.
     pub runs_late: watch::Receiver<bool>,
-    /// What this node's guard holds.
+    /// The VIP groups that this node's guard holds.
     pub ownership: watch::Receiver<Ownership>,
-    /// What its kernel would not let it take.
+    /// The groups that its kernel prevents it from taking.
     pub refused: watch::Receiver<Obstacles>,
     /// Its interfaces and addresses; `None` before they were looked at.
     pub network: watch::Receiver<Option<NodeNetwork>>,
     /// Its Ethernet addresses, and whom neighbours take for the holders of VIPs.
     pub neighbours: watch::Receiver<Arc<NeighbourReport>>,
-    /// What reconciling came to.
+    /// The last result of reconciling.
     pub report: watch::Receiver<ReconcileReport>,
-    /// Which of its tracks fail.
+    /// Its failing tracks.
     pub tracks: watch::Receiver<Arc<TrackFindings>>,
     /// The hearings up to which it knows the connections that other directors had before.
     pub refilled: watch::Receiver<Hearings>,
     /// The groups that an administrator has moved away from this director, see [`NodeState::moved_off`](crate::gossip::NodeState::moved_off).
     pub moved_off: watch::Receiver<BTreeSet<VipName>>,
-    /// Which keys and certificates this node has.
+    /// This node's keys and certificates.
     pub holds: watch::Receiver<KeyInventory>,
     /// Whether its replica of the state is current.
     pub replica: watch::Receiver<Replica>,
@@ -59,13 +59,13 @@ pub struct Sources {
     pub withdrawn: watch::Receiver<bool>,
 }
 
-/// Which inputs have changed.
+/// The inputs that have changed.
 pub(super) struct News {
     /// The replicated state.
     pub(super) state: bool,
-    /// What gossip brings.
+    /// The gossip view.
     pub(super) view: bool,
-    /// What this node says of itself comes from others than these.
+    /// Any other input of this node's gossiped state.
     pub(super) word: bool,
 }
 

@@ -88,7 +88,7 @@ impl Ipvs {
 
 async fn services_with_counters(socket: &mut super::socket::Socket, family: u16) -> Result<Vec<ListedService>, DataPlaneError> {
     let mut services = Vec::new();
-    // What changes meanwhile is listed as it was, or as it is: nothing is decided by it.
+    // The dump is not atomic: a service that changes meanwhile is listed in either state.
     let listed = |payload: &[u8]| {
         if let Listed::Service(key, options) = wire::read_service(payload)? {
             let counters = read_counters(nested(payload, attribute::SERVICE)?, [10, 12])?;

@@ -55,6 +55,11 @@ impl Firewall {
         Ok(firewall)
     }
 
+    /// Whether it is certain that no rule sets this mark.
+    pub fn cannot_set(&self, mark: u32) -> bool {
+        !self.computes_marks && !self.legacy_tables.contains("mangle") && !self.marks.contains(&mark)
+    }
+
     /// `NFTA_CHAIN_*`: 1 table, 3 name, 4 hook, 5 policy.
     fn add_chain(&mut self, family: &str, chain: &[u8]) -> Result<(), DataPlaneError> {
         if let Some(name) = chain_name(family, chain, 3).filter(|_| number(chain, &[5]) == Some(DROP) && family != "netdev") {
