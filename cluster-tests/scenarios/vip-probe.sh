@@ -21,6 +21,8 @@ repair() {
   on "$second" lvs-agent switchover web --to "$first" >/dev/null
   expect "$first is cleared" wait_until 10 cleared
   expect "$first keeps the VIP" holds "$first"
+  # After a switchover to a less fit director, the former holder leaves it the VIP for a minute. A restart ends that.
+  stop-agent "$second" && start-agent "$second" && sleep 7
 }
 
 for host in c d1 d2 r1 r2 r3; do has_v6 $host; done

@@ -71,7 +71,7 @@ impl StallWatch {
             return Ok(Duration::ZERO);
         }
         let Some(timeouts) = self.ipvs.timeouts().await? else { return Ok(Duration::ZERO) };
-        let sample = move || Ok::<_, DataPlaneError>(stalls(&state, &held, timeouts, &sample_connections(SAMPLE)?));
+        let sample = move || Ok::<_, DataPlaneError>(stalls(&state, &view, &held, timeouts, &sample_connections(SAMPLE)?));
         let (found, cost) = blocking(|| cost_of(sample)).await;
         self.stalls = found?;
         Ok(cost)

@@ -25,7 +25,6 @@ use crate::{
     rules::{ClusterState, Target},
     verdict::Observation,
 };
-use conditions::{StartTimes, node::LocalProblem};
 use std::{collections::BTreeMap, time::Duration};
 
 /// The input of a status.
@@ -47,11 +46,11 @@ pub struct StatusInput<'a> {
     /// The roles in this node's agent.toml.
     pub configured: &'a Roles,
     /// The parts of this node's agent.toml and interfaces that do not fit the rules.
-    pub interfaces: &'a [LocalProblem],
+    pub interfaces: &'a [conditions::node::LocalProblem],
     /// The conditions that this node's tasks have posted.
     pub posted: &'a [Condition],
     /// The start times of the conditions in the last status.
-    pub start_times: &'a StartTimes,
+    pub start_times: &'a conditions::StartTimes,
     /// Time now, for ages.
     pub unix_now: Duration,
     /// Only this service is asked for.

@@ -1,6 +1,9 @@
 //! What a status says of VIPs, servers and votes, and which problems it names.
 
-use super::*;
+use super::{
+    conditions::{StartTimes, node::LocalProblem},
+    *,
+};
 use crate::{
     api::status::ServerStatus,
     gossip::{Facts, NodeView},

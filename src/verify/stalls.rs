@@ -6,6 +6,7 @@
 //! one dead server among others, is no stall.
 
 use crate::{
+    gossip::ClusterView,
     kernel::listing::{Connection, Counters, Timeouts},
     model::{Listener, Problem, Protocol, Service, ServiceName, Severity, Subject, VipName},
     rules::ClusterState,
@@ -65,10 +66,17 @@ struct IdleTimes {
 }
 
 /// The stalls in a sample of the connection table, among the services of the `held` VIP groups.
-pub fn stalls(state: &ClusterState, held: &BTreeSet<VipName>, timeouts: Timeouts, sample: &[Connection]) -> Vec<Stall> {
+pub fn stalls(
+    state: &ClusterState,
+    view: &ClusterView,
+    held: &BTreeSet<VipName>,
+    timeouts: Timeouts,
+    sample: &[Connection],
+) -> Vec<Stall> {
     let services = ServicesByAddress::of(state, held);
     // Probes through the VIP come from members, and may pass where clients fail.
-    let members: BTreeSet<IpAddr> = state.nodes.values().map(|node| node.addr.ip()).collect();
+    let further = view.nodes.values().filter_map(|node| node.network.as_ref()).flat_map(|network| &network.addresses);
+    let members: BTreeSet<IpAddr> = state.nodes.values().map(|node| node.addr.ip()).chain(further.copied()).collect();
     let mut by_service = BTreeMap::<&ServiceName, IdleTimes>::new();
     for connection in sample.iter().filter(|connection| connection.protocol == "TCP") {
         let [client, vip, _] = connection.ends;
@@ -133,7 +141,11 @@ impl<'a> ServicesByAddress<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rules::fixture::{cluster, name};
+    use crate::{
+        gossip::NodeView,
+        model::NodeNetwork,
+        rules::fixture::{cluster, name},
+    };
 
     const TIMEOUTS: Timeouts = Timeouts { tcp: 900, tcp_fin: 120, udp: 300 };
 
@@ -142,8 +154,11 @@ mod tests {
         let state = cluster();
         let service = &state.rules.services[&name("http")];
         let vip = SocketAddr::new(state.rules.addresses_of(service).into_iter().next().unwrap(), 80);
+        let second_address: IpAddr = "2001:db8::12".parse().unwrap();
+        let network = Some(NodeNetwork { addresses: [second_address].into(), ..NodeNetwork::default() });
+        let view = ClusterView { nodes: [(name("d2"), NodeView { network, ..NodeView::default() })].into() };
         let entry = |(is_member, tcp_state, expires_s): (bool, &str, u32)| {
-            let client = if is_member { state.nodes[&name("d2")].addr } else { "203.0.113.9:4000".parse().unwrap() };
+            let client = if is_member { SocketAddr::new(second_address, 4000) } else { "203.0.113.9:4000".parse().unwrap() };
             Connection {
                 protocol: "TCP".to_owned(),
                 expires_s,
@@ -153,7 +168,7 @@ mod tests {
             }
         };
         let sample: Vec<_> = [(false, "SYN_RECV", 59 - idle); STUCK].into_iter().chain(other).map(entry).collect();
-        stalls(&state, &[service.vip.clone()].into(), TIMEOUTS, &sample).len()
+        stalls(&state, &view, &[service.vip.clone()].into(), TIMEOUTS, &sample).len()
     }
 
     #[test]

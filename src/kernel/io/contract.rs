@@ -56,6 +56,8 @@ pub async fn look<P: DataPlane>(plane: &mut P) -> KernelState {
 pub async fn done<P: DataPlane>(plane: &mut P, steps: &[Step]) {
     let failures = plane.execute(steps).await;
     assert!(failures.is_empty(), "{} of {} steps failed, first: {}", failures.len(), steps.len(), failures[0]);
+    // Reconciling does this after every change. Until then a quick look reports pending work.
+    plane.settle_hashing(&Default::default()).await.expect("no service has a hash scheduler to settle");
 }
 
 fn errno(failure: &StepFailure) -> i32 {

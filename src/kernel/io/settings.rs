@@ -22,7 +22,6 @@ use crate::{
         },
     },
 };
-use director::DirectorSetting;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -291,7 +290,7 @@ enum Place<'a> {
     /// With the address at which it takes packets.
     OwnTunnel(OwnTunnel, IpAddr),
     GuePort(Family, u16),
-    Director(DirectorSetting),
+    Director(director::DirectorSetting),
     IpvsAlone(Family),
     /// With an interface.
     Segments(Family, &'a str),
@@ -313,7 +312,7 @@ impl<'a> Place<'a> {
         if let Some(link) = name.strip_prefix(LINKS) {
             return Place::Link(link);
         }
-        if let Some(setting) = DirectorSetting::of(name) {
+        if let Some(setting) = director::DirectorSetting::of(name) {
             return Place::Director(setting);
         }
         if let Some((family, _)) = IPVS_ALONE.iter().find(|(_, of_family)| *of_family == name) {
