@@ -104,7 +104,10 @@ expect "a director says why nobody holds the VIP" wait_until 5 says_why d2
 expect "a real server says it too" wait_until 5 says_why r1
 sleep 20
 lines() { tail -n +$((${MARK[$LVS_LAB_LOG/$2.agent.log]} + 1)) "$LVS_LAB_LOG/$2.agent.log" | grep -E "WARN|ERROR" | grep -c "$1"; }
-for director in d1 d2; do expect_eq "lines in the log of $director" "$(lines eth9 "$director")" 1; done
+for director in d1 d2; do
+  expect_eq "lines in the log of $director" "$(lines 'no such interface.*eth9' "$director")" 1
+  expect_eq "with the critical condition" "$(lines eth9 "$director")" 2
+done
 # The interface comes, without a carrier at first: it takes no VIP, which is said.
 on d2 ip link add eth9 type veth peer name eth8
 no_carrier() { [ "$(status "$1" '.conditions[] | select(.code == "vip_unheld") | .message')" = "no node holds VIP group web: d1: no interface eth9; d2: its interface eth9 is set down" ]; }

@@ -38,18 +38,20 @@ put server r1 32
 put server_with_subnet r1 24
 expect "r1 keeps the vip on lo" vip_on_lo r1
 
+own_problems() { status "$1" ".conditions[] | select(.node == \"$1\" and .severity != \"info\") | .message"; }
 # Guides of old put the vip of a real server on a dummy interface: no neighbour hears of it there, and it stays. On a director it is answered for, and goes.
 on_dummy() { on "$1" ip -o addr show dev old0 | grep -q " $VIP/32 "; }
 for host in r1 "$standby"; do on "$host" sh -c "ip link add old0 type dummy && ip link set old0 up && ip addr add $VIP/32 dev old0"; done
 expect "the vip on a dummy interface of $standby is taken off" wait_until 3 not on_dummy "$standby"
 sleep 1
 expect "that of r1, a real server, stays" on_dummy r1
-expect "status of r1 says nothing of it" not problem r1 "on old0 of this node"
+expect "status of r1 says nothing of it" eval '! own_problems r1 | grep -q "on old0 of this node"'
 expect "nor does anybody take it for an address of r1 itself" not problem d1 "is the address of r1"
 right_mac dummy
 on r1 ip link del old0
 expect "$director holds the vip" holds "$director"
-expect_eq "problems of $director" "$(problems "$director")" ""
+expect_eq "problems of $director" "$(own_problems "$director")" ""
+expect "it reports the strays of the standby" problem "$director" "^on $standby: somebody else has put"
 
 # At start: the vip is there with a subnet of its own, in which the server's own address came second.
 stop-agent r3

@@ -15,7 +15,14 @@ use crate::{
     tasks::send_news,
 };
 use futures_util::future::join_all;
-use std::{sync::Arc, time::Duration};
+use std::{
+    future::pending,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 use tokio::{
     sync::{mpsc, watch},
     task::spawn_blocking,
@@ -158,10 +165,18 @@ impl ReplicaWatch {
         // Here and below, a Raft that has ended is reported elsewhere.
         let _ = view.wait_for(|view| view.loaded).await;
         if !view.borrow().voters.iter().eq([&me]) {
+            let knows_of_recovery = AtomicBool::new(false);
+            let has_current_leader = async {
+                let _ = view.wait_for(|view| view.quorum).await;
+                // Lost voters can elect a leader of their own before the recovered one reaches them.
+                if knows_of_recovery.load(Relaxed) {
+                    pending::<()>().await;
+                }
+            };
             // Cancel-safe, both: a leader is bringing this node up to date by then.
             tokio::select! {
-                () = self.wait_while_outdated() => {}
-                _ = view.wait_for(|view| view.quorum) => {}
+                () = self.wait_while_outdated(&knows_of_recovery) => {}
+                () = has_current_leader => {}
             }
         }
         loop {
@@ -194,11 +209,12 @@ impl ReplicaWatch {
 
     /// Keeps a starting director from taking a VIP while another one is ahead. Lost voters that come
     /// back together after a recovery would otherwise grant each other a lease at once.
-    async fn wait_while_outdated(&self) {
+    async fn wait_while_outdated(&self, knows_of_recovery: &AtomicBool) {
         let until = Instant::now() + POLL;
         loop {
             let state = self.raft.state().borrow().clone();
             let newer = if state.is_director(self.raft.name()) { self.newest_replica(&state).await } else { None };
+            knows_of_recovery.fetch_or(newer.as_ref().is_some_and(|newer| newer.is_recovered), Relaxed);
             // Without a leader a lag may last, and then `standing` decides.
             if newer.is_none_or(|newer| !newer.is_recovered && Instant::now() >= until) {
                 return;
