@@ -28,6 +28,8 @@ for host in r1 r2; do
 echo "$host \$LVS_EVENT_KIND \$LVS_EVENT_SUBJECT \$LVS_EVENT_ID" >>$BOARD/scripts
 SCRIPT
 done
+# With a witness five nodes vote, so the quorum survives the loss of a director and r1.
+on r3 sed -i 's/^roles = .*/roles = ["real-server", "witness"]/' /etc/lvs-agent/agent.toml
 form-cluster || give_up "no cluster"
 expect "the cluster serves" wait_until 20 serves
 former=$(holder)
