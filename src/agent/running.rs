@@ -257,6 +257,9 @@ impl Running {
         // Scripts are told that this node has nothing to do with VIPs any more, as when the agent ends.
         self.ending.cancel();
         self.stop_tasks().await;
+        // The fan-out may have named the VIP groups again since the first order. The guard would then
+        // go on removing their addresses from this machine. If it is gone, the worker ends anyway.
+        let _ = self.guard.leave().await;
         let forgotten = NodeIdentity::forget(&self.config.data_dir).map_err(|error| AdminError::Internal(with_sources(&error)));
         let events = events::forget(&self.config.data_dir).map_err(|error| AdminError::Internal(with_sources(&error)));
         let answer = withdrawn.and(forgotten).and(events);
