@@ -32,7 +32,7 @@ pub async fn switch_over(member: &Member, request: SwitchoverRequest) -> Result<
     Ok(SwitchoverAnswer { moves: carry_out(member, moves).await? })
 }
 
-/// One group after the other. It ends with the first that stays where it is. Their connections are copied first.
+/// Copies the groups' connections, then moves them in turn. Stops at the first that fails to move.
 /// They are counted during the moves, none of which waits for that.
 pub async fn carry_out(member: &Member, moves: Vec<MoveByHand>) -> Result<Vec<MovedGroup>, AdminError> {
     prepare(member, &moves).await;

@@ -53,10 +53,10 @@ pub struct MovedGroup {
 pub struct MovedConnections {
     /// So many are open through the former holder.
     pub open: u64,
-    /// So many of these the new holder knows beforehand. It copies the others after a planned move.
+    /// The number that the new holder knows beforehand. It copies the others after a planned move.
     /// `None` before a move without `[ipvs.sync]`: a planned move keeps them, a failover does not.
     pub known: Option<u64>,
-    /// So many are in their handshake.
+    /// The number of connections in their handshake.
     pub opening: u64,
 }
 

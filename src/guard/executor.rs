@@ -271,7 +271,7 @@ impl Executor {
         self.no_fence.clone()
     }
 
-    /// Sends what waits, and has the kernel told until when leases have been extended, and which VIPs are off.
+    /// Sends pending messages, and updates the fence with lease ends and removed VIPs.
     pub(super) fn settle(&mut self) {
         self.outbox.send(&self.socket);
         self.fence.settle();

@@ -19,7 +19,8 @@ use std::{
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Setting {
     /// That of a sysctl below `/proc/sys`; `link/tunl0` for whether an interface is up; `tunnel/gre/10.0.0.21`, see [`OwnTunnel`]; `gue/6080` and `gue6/6080`, see
-    /// [`GUE_PORTS`]; `source-nat/ipv4`, see [`source_nat`]; `segments/ipv4/eth0`, see [`SEGMENTS`]; `ipvs-alone/ipv4`, see [`IPVS_ALONE`]; `sync/master`, see
+    /// [`GUE_PORTS`]; `source-nat/ipv4`, see [`source_nat`]; `segments/ipv4/eth0`, see
+    /// [`SEGMENTS`]; `ipvs-alone/ipv4`, see [`IPVS_ALONE`]; `sync/master`, see
     /// [`SYNC_DAEMONS`].
     pub name: Cow<'static, str>,
     /// The value that the agent sets if the present one does not have the effect; several numbers with single spaces between them.

@@ -127,7 +127,8 @@ impl SyncedConnection {
         (self.protocol, self.ends[0], self.ends[1])
     }
 
-    /// The [`key`](Self::key) of one that is listed, also where it is not worth telling; `None`: it is none of these protocols,
+    /// The [`key`](Self::key) of one that is listed, also where it is not worth telling; `None`: it
+    /// is none of these protocols,
     /// or a template that the kernel has invalidated, which stays listed beside its replacement.
     pub fn key_of_listed(connection: &Connection) -> Option<(Protocol, SocketAddr, SocketAddr)> {
         let [client, service, server] = connection.ends;

@@ -10,7 +10,8 @@ use std::net::IpAddr;
 /// The steps that lead from `observed` to `desired`, empty when there is nothing to do.
 ///
 /// The cluster's are services and `lo` addresses that the rules lay claim to, or that `owned` does, since earlier rules did. Nothing else is touched. The
-/// order is: remove VIPs from `lo`, change the return path, then restore ARP settings and end sync daemons; set what IPVS needs, then change services, so that the connections
+/// order is: remove VIPs from `lo`, change the return path, then restore ARP settings and end sync
+/// daemons; set what IPVS needs, then change services, so that the connections
 /// of a removed server end with it, then restore IPVS settings; start sync daemons and silence ARP, then put VIPs on `lo`, so that no VIP is there without ARP silence.
 ///
 /// Of services and servers, those that go come last, because the kernel keeps what was removed for two minutes and looks through all of it for each server that is

@@ -24,7 +24,7 @@ const OPENING: [&str; 4] = ["SYN", "INIT", "COOKIE", "C-"];
 pub struct OpenConnections {
     /// So many are established.
     pub open: u64,
-    /// So many are being opened: the kernel does not sync them yet.
+    /// Connections in their handshake, which the kernel does not sync yet.
     pub opening: u64,
     /// Numbers that stand for those that are established; of many, those with the lowest numbers.
     sample: BTreeSet<u64>,

@@ -10,7 +10,7 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-/// A sample is the first so many entries of the table.
+/// The sample size, in entries from the start of the table.
 pub const SAMPLE: usize = 4096;
 /// Samples that are compared before there is a result.
 const FIRST_SAMPLES: u32 = 3;

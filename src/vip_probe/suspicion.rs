@@ -18,7 +18,7 @@ use std::{collections::BTreeMap, time::Duration};
 const BACK_OFF_IN_OUTAGE: Duration = Duration::from_secs(600);
 /// and while it works there.
 const BACK_OFF: Duration = Duration::from_secs(3600);
-/// Each further failure doubles the back-off, so many times at most.
+/// The maximum number of times that further failures double the back-off.
 const MAX_DOUBLINGS: u32 = 5;
 
 /// This director's situation in one VIP group.

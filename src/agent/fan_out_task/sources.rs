@@ -45,7 +45,7 @@ pub struct Sources {
     pub tracks: watch::Receiver<Arc<TrackFindings>>,
     /// The hearings up to which it knows the connections that other directors had before.
     pub refilled: watch::Receiver<Hearings>,
-    /// The groups that an administrator has moved away from this director, see [`NodeState::moved_off`](crate::gossip::NodeState::moved_off).
+    /// The groups that an administrator has moved away from this director.
     pub moved_off: watch::Receiver<BTreeSet<VipName>>,
     /// This node's keys and certificates.
     pub holds: watch::Receiver<KeyInventory>,

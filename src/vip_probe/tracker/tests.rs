@@ -15,7 +15,7 @@ fn plan(state: &ClusterState, view: &ClusterView) -> Plan {
     Plan::of(&me, state, view, duties(&me, state, view), Arc::new(Rosters::of(&state.rules)))
 }
 
-/// A tracker for `http` and so many unchecked copies of it.
+/// A tracker for `http` and the given number of unchecked copies of it.
 fn tracker(copies: usize) -> Tracker {
     let (mut state, view) = healthy();
     for n in 0..copies {

@@ -54,7 +54,7 @@ const CONTROL: &str = "control";
 const RENEW: &str = "renew";
 
 const DELETE_RULES: u16 = NEW_RULE + 2; // NFT_MSG_DELRULE
-/// So many elements fit into an attribute of 64 KiB.
+/// The number of elements per message, which fits a 64 KiB attribute.
 const ELEMENTS_IN_A_MESSAGE: usize = 1000;
 /// Expired elements count until the kernel collects them, once a second.
 const DYNAMIC_SET_SIZE: u32 = 1024;

@@ -13,10 +13,12 @@
 //!         SOURCE @services DESTINATION @services update @flows { REQUEST } ip saddr set 10.0.0.11
 //!     }
 //!     chain relay {       # prerouting, IPv4 only
-//!         ip daddr 10.0.0.11 RESPONSE @flows fib saddr type local ip daddr set ip saddr ip saddr set 10.0.0.21
+//!         ip daddr 10.0.0.11 RESPONSE @flows fib saddr type local
+//!             ip daddr set ip saddr ip saddr set 10.0.0.21
 //!     }
 //!     chain responses {   # input, after IPVS
-//!         ip daddr 10.0.0.11 RESPONSE @flows fib saddr type local ip daddr set ip saddr
+//!         ip daddr 10.0.0.11 RESPONSE @flows fib saddr type local
+//!             ip daddr set ip saddr
 //!         ip saddr @relay RELAYED @flows ip saddr set ip daddr
 //!     }
 //! }
