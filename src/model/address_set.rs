@@ -1,17 +1,17 @@
-//! Addresses as a lease message carries them: each without the bytes with which the one before it begins too, because those of a VIP group are of few networks.
+//! Prefix compression of the addresses in a lease message. Each address omits the leading bytes
+//! that it shares with the previous one, since a VIP group spans few networks.
 
 use serde::{Deserialize, Deserializer, Serializer, de::Error};
 use serde_bytes::ByteBuf;
 use std::{collections::BTreeSet, net::IpAddr};
 
-/// Most bytes of a VIP group's addresses that a lease message has room for, whatever else it says. 64 addresses of IPv6 take no more if they are of at most 16
-/// networks of /32.
+/// Space for a VIP group's addresses in the largest lease message. Enough for 64 IPv6 addresses
+/// from at most 16 /32 networks.
 pub const MAX_ADDRESS_SET_BYTES: usize = 900;
 
-/// An address of IPv4 begins with the number of bytes that are left out, one of IPv6 with this and that number.
+/// Each address starts with the number of omitted bytes; IPv6 addresses add this offset to it.
 const IPV6: u8 = 16;
 
-/// The addresses as bytes.
 pub fn to_bytes(addresses: &BTreeSet<IpAddr>) -> Vec<u8> {
     let (mut bytes, mut former) = (Vec::new(), [0_u8; 16]);
     for address in addresses {
@@ -27,14 +27,14 @@ pub fn to_bytes(addresses: &BTreeSet<IpAddr>) -> Vec<u8> {
             }
         };
         let shared = octets[..length].iter().zip(&former).take_while(|(octet, former)| octet == former).count();
-        bytes.push(family + u8::try_from(shared).expect("an address has 16 bytes at most"));
+        bytes.push(family + u8::try_from(shared).expect("an address has at most 16 bytes"));
         bytes.extend_from_slice(&octets[shared..length]);
         former = octets;
     }
     bytes
 }
 
-/// The addresses that [`to_bytes`] has made bytes of; `None`: the bytes are nothing of the kind.
+/// Inverse of [`to_bytes`]; `None` if the input is malformed.
 fn from_bytes(mut bytes: &[u8]) -> Option<BTreeSet<IpAddr>> {
     let (mut addresses, mut octets) = (BTreeSet::new(), [0_u8; 16]);
     while let Some((first, rest)) = bytes.split_first() {
@@ -67,12 +67,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn addresses_come_back_from_their_bytes(addresses: BTreeSet<IpAddr>) {
+        fn addresses_round_trip(addresses: BTreeSet<IpAddr>) {
             prop_assert_eq!(from_bytes(&to_bytes(&addresses)), Some(addresses));
         }
 
         #[test]
-        fn whatever_bytes_come_are_refused_or_addresses(bytes: Vec<u8>) {
+        fn arbitrary_bytes_decode_or_are_rejected(bytes: Vec<u8>) {
             if let Some(addresses) = from_bytes(&bytes) {
                 prop_assert_eq!(from_bytes(&to_bytes(&addresses)), Some(addresses));
             }
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn neighbours_take_two_bytes_each() {
+    fn adjacent_addresses_take_two_bytes_each() {
         let neighbours = (0x100..0x140).map(|n| IpAddr::from([0x2001, 0xdb8, 0, 0, 0, 0, 0, n])).collect();
         assert_eq!(to_bytes(&neighbours).len(), 17 + 63 * 2);
         let both = ["192.0.2.1", "192.0.2.2", "2001:db8::1"].map(|address| address.parse().unwrap()).into();
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_cut_or_leave_out_more_than_an_address_has_are_refused() {
+    fn truncated_or_invalid_encodings_are_rejected() {
         for bytes in [&[0, 192, 0, 2][..], &[5], &[33], &[16]] {
             assert_eq!(from_bytes(bytes), None, "{bytes:?}");
         }

@@ -30,57 +30,57 @@ use std::{collections::BTreeMap, fmt, net::IpAddr, path::PathBuf, time::Duration
 use steps::{StepsCheck, Transport};
 use tls::TlsCheck;
 
-/// How a server is probed.
+/// The type of a health check, with its parameters.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum CheckKind {
     /// The server accepts a TCP connection.
     Tcp,
     /// The server answers an ICMP echo request.
     Ping,
-    /// The server answers requests by HTTP.
+    /// The server responds to HTTP requests.
     Http(HttpCheck),
-    /// The server answers step by step as the cluster file says.
+    /// The server follows a send/expect sequence from the cluster file.
     Steps(StepsCheck),
-    /// The server speaks a protocol that the agent knows.
+    /// The server speaks a built-in application protocol.
     Protocol(ProtocolCheck),
-    /// The server answers a question by DNS.
+    /// The server answers a DNS query.
     Dns(DnsCheck),
     /// A script on the observer's node exits with 0.
     Script {
-        /// The name of its file in the directory that the node's agent.toml names.
+        /// File name within the script directory of the node's agent.toml.
         script: ScriptName,
         /// Its arguments, within [`MAX_ARGS`] and [`MAX_ARG_BYTES`], without control characters.
         args: Vec<String>,
-        /// A code from 2 to 255 means that the server is up and has a weight of two less, as keepalived's `misc_dynamic` has it.
+        /// Exit codes 2 to 255 mean up with weight `code - 2`, like keepalived's `misc_dynamic`.
         dynamic_weight: bool,
         /// The arguments that are read from files, by position. They are empty in `args`.
         #[serde(default, skip_serializing_if = "is_default")]
         arg_files: BTreeMap<usize, SecretFile>,
     },
-    /// A file on the observer's node holds a whole number: 0 or no file means up, one below 0 down, one above 0 a weight.
+    /// A file on the observer's node holds an integer: 0 or a missing file means up, negative means
+    /// down, positive is a weight.
     File {
-        /// Where it is; [`SERVER_IN_PATH`] in it stands for the server's name.
+        /// [`SERVER_IN_PATH`] is replaced by the server's name.
         path: String,
     },
-    /// A process runs on the server's own machine, as the agent there says; other observers find out whether the machine answers.
+    /// A process runs on the server, as reported by its local agent. Other observers only check
+    /// that the machine responds.
     Process(ProcessCheck),
 }
 
 /// See [`CheckKind::File`].
 pub const SERVER_IN_PATH: &str = "{server}";
 
-/// The file that tells of a server, by the path of a check of kind [`CheckKind::File`].
+/// Expands the path of a [`CheckKind::File`] check for one server.
 pub fn file_of(path: &str, server: &ServerName) -> PathBuf {
     path.replace(SERVER_IN_PATH, server.as_str()).into()
 }
 
-/// Most arguments of a script.
 pub const MAX_ARGS: usize = 32;
-/// Longest argument of a script.
 pub const MAX_ARG_BYTES: usize = 256;
 
-/// Whether `arg` may be an argument of a script. It may not contain control characters, because it is shown to people, and a NUL separates arguments in
-/// the check fingerprint.
+/// Returns true if `arg` is a valid script argument. Control characters are forbidden because
+/// arguments are displayed, and NUL separates them in the check fingerprint.
 pub fn is_script_arg(arg: &str) -> bool {
     arg.len() <= MAX_ARG_BYTES && !arg.chars().any(char::is_control)
 }
@@ -91,8 +91,8 @@ impl CheckKind {
         Self::Script { script, args, dynamic_weight, arg_files: BTreeMap::new() }
     }
 
-    /// Its `type` and other keys, as a cluster file has them, inline credentials included. Two checks
-    /// that ask different things differ in them.
+    /// The check's `type` and other keys in cluster file syntax, including inline credentials.
+    /// Checks that probe different things have different keys.
     pub fn keys(&self) -> (&'static str, CheckKeys) {
         match self {
             CheckKind::Tcp => ("tcp", CheckKeys::default()),
@@ -120,7 +120,7 @@ impl CheckKind {
 }
 
 impl CheckKind {
-    /// The protocol of the socket that a process must have at the check's address; `None`: the check needs none.
+    /// The protocol of the socket that the server must listen on; `None` if the check needs none.
     pub const fn transport(&self) -> Option<Transport> {
         match self {
             CheckKind::Tcp | CheckKind::Http(_) => Some(Transport::Tcp),
@@ -131,12 +131,12 @@ impl CheckKind {
         }
     }
 
-    /// Whether the agent exchanges something with the server, which takes as long as the way there and back.
+    /// True if a probe involves a network round trip to the server.
     pub const fn is_exchange(&self) -> bool {
         !matches!(self, CheckKind::Script { .. } | CheckKind::File { .. })
     }
 
-    /// How it speaks TLS, if it does.
+    /// The TLS settings, if the check uses TLS.
     pub const fn tls(&self) -> Option<&TlsCheck> {
         match self {
             CheckKind::Http(HttpCheck { tls, .. })
@@ -151,12 +151,12 @@ impl CheckKind {
         }
     }
 
-    /// The process that must run beside the server, of which the agent there tells.
+    /// The process that the server's local agent must watch.
     pub const fn process(&self) -> Option<&ProcessCheck> {
         if let CheckKind::Process(process) = self { Some(process) } else { None }
     }
 
-    /// Whether its result may be a weight for the server.
+    /// True if the result can carry a weight for the server.
     pub const fn tells_weight(&self) -> bool {
         match self {
             CheckKind::Script { dynamic_weight, .. } => *dynamic_weight,
@@ -172,7 +172,7 @@ impl CheckKind {
     }
 }
 
-/// For people, with inline credentials redacted.
+/// Redacts inline credentials.
 impl fmt::Display for CheckKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut shown = self.clone();
@@ -186,7 +186,7 @@ impl fmt::Display for CheckKind {
                     None if arg.is_empty() => f.write_str(" \"\""),
                     None => write!(f, " {arg}"),
                 })?;
-                if *dynamic_weight { f.write_str(" (tells the weight)") } else { Ok(()) }
+                if *dynamic_weight { f.write_str(" (dynamic weight)") } else { Ok(()) }
             }
             CheckKind::Tcp
             | CheckKind::Ping
@@ -202,38 +202,37 @@ impl fmt::Display for CheckKind {
     }
 }
 
-/// By which ways an observer's node asks. The first three are for nodes that have several networks.
+/// How an observer sends probes. The first three fields are for multi-homed nodes.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 pub struct ProbeSource {
-    /// The address that probes come from.
+    /// Source address.
     pub bind: Option<ProbeAddress>,
-    /// The interface that they leave by.
+    /// Outgoing interface.
     pub interface: Option<String>,
-    /// Their firewall mark, for policy routing.
+    /// Firewall mark, for policy routing.
     pub mark: Option<u32>,
-    /// The server is not asked for the VIP as well, by the way of its clients.
+    /// Disables the additional probe to the VIP along the clients' path (`in_path = false`).
     pub leaves_out_vip: bool,
-    /// The header that begins each TCP connection.
+    /// PROXY protocol header sent at the start of each TCP connection.
     #[serde(default, skip_serializing_if = "is_default")]
     pub proxy_protocol: Option<ProxyProtocol>,
 }
 
-/// An address of an observer's node.
+/// Selects a source address on the observer's node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct ProbeAddress {
-    /// An address of the network, or the address itself.
+    /// The address, or an address in the network.
     pub address: IpAddr,
-    /// Any address of the node that shares so many leading bits with `address`.
+    /// Any local address that shares this many leading bits with `address` matches.
     pub prefix: u8,
 }
 
 impl ProbeAddress {
-    /// Whether an address of the node will do.
     pub fn admits(&self, address: IpAddr) -> bool {
         is_one_network(self.address, address, self.prefix)
     }
 
-    /// Whether it is one address, not a network.
+    /// True for a host address, false for a network.
     pub const fn is_single(&self) -> bool {
         self.prefix == host_prefix(&self.address)
     }
@@ -246,28 +245,27 @@ impl fmt::Display for ProbeAddress {
     }
 }
 
-/// A health check with its times and hysteresis.
+/// A health check with its timing and rise/fall thresholds.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Check {
-    /// How the server is probed.
     pub kind: CheckKind,
-    /// The port that is probed; the server's if `None`.
+    /// Defaults to the server's port.
     pub port: Option<u16>,
-    /// The addresses of servers that are probed at another one than their own.
+    /// Per-server overrides of the address to probe (`connect_address`).
     pub connect: BTreeMap<ServerName, IpAddr>,
-    /// What probes leave by.
     pub source: ProbeSource,
-    /// Time between two probes of one observer, while they pass; longer where more than five observe.
+    /// Time between passing probes from one observer. It is stretched when a server has more than
+    /// five observers.
     pub interval: Duration,
-    /// A probe that has not passed after this time has failed.
     pub timeout: Duration,
-    /// Time from the start of a probe that failed to the next one, while a finding depends on it. `None`: a tenth of the interval, at most 100 ms.
+    /// Time from the start of a failed probe to the next one, while a state change is pending.
+    /// Defaults to a tenth of the interval, at most 100 ms.
     pub retry: Option<Duration>,
-    /// Failures in a row after which an observer finds the server down. At least 1.
+    /// Consecutive failures before an observer marks the server down. At least 1.
     pub fall: u8,
-    /// Successes in a row after which an observer finds the server up. At least 1.
+    /// Consecutive successes before an observer marks the server up. At least 1.
     pub rise: u8,
-    /// So many members besides the directors observe each server, or more.
+    /// Minimum number of non-director members that observe each server.
     #[serde(default)]
     pub witnesses: u8,
     /// `timeout` or `retry` exceeds `interval`. It is stored so that such a check needs level 3:
@@ -277,7 +275,7 @@ pub struct Check {
 }
 
 impl Check {
-    /// The check as it is where a cluster file names no more than what is asked.
+    /// A check with default timing and thresholds.
     pub fn of(kind: CheckKind) -> Self {
         let (interval, timeout) = (Duration::from_secs(1), Duration::from_millis(500));
         let (connect, source) = (BTreeMap::new(), ProbeSource::default());
@@ -296,12 +294,12 @@ impl Check {
         }
     }
 
-    /// What people call it among several: `check 2 (http)`. `nth`: its place among them, from 0.
+    /// A label such as `check 2 (http)`. `nth` counts from 0.
     pub fn called(&self, nth: usize) -> String {
         format!("check {} ({})", nth + 1, self.kind.keys().0)
     }
 
-    /// The keys that say where it asks and by which way, as a cluster file has them. `port` is the first.
+    /// The keys for the probe's target and source, in cluster file syntax. `port` comes first.
     pub fn way(&self) -> CheckKeys {
         let mut keys = CheckKeys::default();
         if let Some(port) = self.port {
@@ -318,7 +316,7 @@ impl Check {
 }
 
 impl ProbeSource {
-    /// Adds the keys that say it, as a cluster file has them.
+    /// Appends these settings in cluster file syntax.
     pub fn tell(&self, keys: &mut CheckKeys) {
         let Self { bind, interface, mark, leaves_out_vip, proxy_protocol } = self;
         keys.optional("bind", bind.map(|bind| bind.to_string()).as_deref());
@@ -348,7 +346,7 @@ impl fmt::Display for Check {
     }
 }
 
-/// Checks that a server must all pass, in one line; `None`: there are none.
+/// Describes a list of checks in one line; `None` if it is empty.
 pub fn in_one_line<'a>(checks: impl IntoIterator<Item = &'a Check>) -> Option<String> {
     let each: Vec<String> = checks.into_iter().map(ToString::to_string).collect();
     (!each.is_empty()).then(|| each.join("; and "))

@@ -10,7 +10,6 @@ pub trait Problem: fmt::Display {
     /// A stable `snake_case` name. Released codes never change; docs/conditions.md lists them.
     fn code(&self) -> &'static str;
 
-    /// How urgent it is.
     fn severity(&self) -> Severity;
 
     /// The affected object.
@@ -74,15 +73,11 @@ impl fmt::Display for Severity {
 /// The object that a problem affects.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Subject {
-    /// The cluster as a whole.
     Cluster,
     /// The node that reports the problem.
     ThisNode,
-    /// A member.
     Node(NodeName),
-    /// A VIP group.
     Vip(VipName),
-    /// A service.
     Service(ServiceName),
     /// A real server of a service.
     Server(ServiceName, ServerName),
@@ -92,11 +87,8 @@ pub enum Subject {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Scope {
-    /// A member.
     Node,
-    /// A VIP group.
     Vip,
-    /// A service.
     Service,
     /// A real server, as `SERVICE/SERVER`.
     Server,
@@ -110,7 +102,6 @@ pub enum Scope {
 pub struct Condition {
     /// See [`Problem::code`].
     pub code: String,
-    /// How urgent it is.
     pub severity: Severity,
     /// The kind of `subject`.
     pub scope: Scope,
@@ -120,7 +111,7 @@ pub struct Condition {
     pub node: Option<NodeName>,
     /// The start time in Unix milliseconds.
     pub since_unix_ms: u64,
-    /// One sentence for people. Its wording may change between releases.
+    /// One human-readable sentence. Its wording may change between releases.
     pub message: String,
     /// The suggested next step.
     pub fix: String,

@@ -1,12 +1,12 @@
-//! Durations as people write them: `500ms`, `1s`, `1.5s`, `1m30s`, `14d`.
+//! Human-readable durations: `500ms`, `1s`, `1.5s`, `1m30s`, `14d`.
 
 use std::{fmt, str::FromStr, time::Duration};
 
-/// A duration that is shown as one whole number with its unit. Whole milliseconds only.
+/// A duration in whole milliseconds, displayed as one integer with a unit.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct DurationText(pub Duration);
 
-/// The units that are shown, longest first, in milliseconds. Fingerprints of checks depend on them.
+/// Display units in milliseconds, longest first. Check fingerprints depend on them.
 const UNITS: [(&str, u64); 4] = [("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
 
 impl FromStr for DurationText {
@@ -44,7 +44,7 @@ fn milliseconds(mut text: &str) -> Option<u64> {
 
 fn unit_ms(unit: &str) -> Option<u64> {
     Some(match unit.to_ascii_lowercase().as_str() {
-        // A month to systemd and nginx.
+        // systemd and nginx read `M` as months.
         _ if unit == "M" => return None,
         "ms" | "msec" | "millisecond" | "milliseconds" => 1,
         "s" | "sec" | "secs" | "second" | "seconds" => 1_000,
@@ -78,7 +78,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn common_spellings_are_read() {
+    fn common_spellings_parse() {
         for (text, ms) in [
             ("500ms", 500),
             ("1.5s", 1500),
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn ambiguous_spellings_are_refused() {
+    fn ambiguous_spellings_are_rejected() {
         for bad in ["", "ms", ".s", "-1s", "0.5ms", "1,5s", "1.2.3s", "1m30", "1s1m", "1M", "1y", "18446744073709551615h"] {
             assert!(bad.parse::<DurationText>().unwrap_err().contains("is not a duration"), "{bad:?}");
         }
@@ -102,7 +102,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_shown_reads_back(ms in 0u64..10_000_000_000) {
+        fn display_round_trips(ms in 0u64..10_000_000_000) {
             let duration = DurationText(Duration::from_millis(ms));
             prop_assert_eq!(duration.to_string().parse(), Ok(duration));
         }

@@ -1,15 +1,15 @@
-//! Events: what has happened in the cluster, for people and for programs that are told of it.
+//! Cluster events, as shown by `lvs-agent events` and sent to notification receivers.
 
 use super::name::NodeName;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, fmt, str::FromStr};
 
-/// Most characters of an event's text, and of its subject.
+/// Maximum length of an event's text and of its subject.
 const MAX_TEXT_CHARS: usize = 1000;
 
 macro_rules! kinds {
     ($($(#[$doc:meta])* $kind:ident = $text:literal,)*) => {
-        /// The kind of an event. The part of its text before `-` is its family.
+        /// The kind of an event. The part of its name before `-` is its family.
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
         #[serde(rename_all = "kebab-case")]
         pub enum EventKind {
@@ -17,10 +17,9 @@ macro_rules! kinds {
         }
 
         impl EventKind {
-            /// All of them.
             pub const ALL: &[Self] = &[$(Self::$kind),*];
 
-            /// As people write it, and as JSON has it.
+            /// The name on the command line and in JSON.
             pub const fn text(self) -> &'static str {
                 match self {
                     $(Self::$kind => $text,)*
@@ -31,45 +30,48 @@ macro_rules! kinds {
 }
 
 kinds! {
-    /// The observers have found a real server down.
+    /// The observers marked a real server down.
     ServerDown = "server-down",
-    /// A real server that was down is up.
+    /// A real server recovered.
     ServerUp = "server-up",
-    /// A director leaves a server out by itself: it alone does not reach it, or the observers that it hears find it down while there is no leader.
+    /// A director took a server out of rotation on its own: only this director cannot reach it, or
+    /// there is no leader and the reachable observers find it down.
     ServerLeftOut = "server-left-out",
-    /// A director forwards to such a server again, or to one that the observers that it hears find up while there is no leader.
+    /// A director put such a server back, or one that the reachable observers find up while there
+    /// is no leader.
     ServerTakenIn = "server-taken-in",
-    /// An administrator has drained, disabled or enabled servers, or given them another weight, or somebody has on a server itself.
+    /// A server was drained, disabled, enabled or reweighted, by an administrator or by a local
+    /// override on the server.
     ServerMaintained = "server-maintained",
-    /// The servers of a service that take traffic have less weight together than its `quorum`.
+    /// The total weight of a service's servers in rotation fell below its `quorum`.
     ServiceShort = "service-short",
-    /// Enough servers of such a service take traffic again.
+    /// Such a service regained its quorum.
     ServiceRestored = "service-restored",
-    /// A director has taken a VIP group.
+    /// A director acquired a VIP group.
     VipTaken = "vip-taken",
-    /// A director has let go of a VIP group.
+    /// A director released a VIP group.
     VipReleased = "vip-released",
-    /// A VIP group went to another director because an administrator wanted it, or the rules.
+    /// A VIP group moved because of a switchover or a configured preference.
     VipMoved = "vip-moved",
-    /// Somebody else had changed what is the agent's in a kernel, and it was put back.
+    /// The agent reverted an outside change to kernel state that it manages.
     DriftPutBack = "drift-put-back",
-    /// The cluster has other rules.
+    /// The cluster configuration changed.
     RulesApplied = "rules-applied",
-    /// A node has joined, or joined again.
+    /// A node joined or rejoined.
     NodeJoined = "node-joined",
-    /// A member has other roles, another address or another zone.
+    /// A member's roles, address or zone changed.
     NodeChanged = "node-changed",
-    /// An administrator keeps a node empty, or has it back in service.
+    /// An administrator evacuated a node or returned it to service.
     NodeMaintained = "node-maintained",
-    /// A node has left the cluster.
+    /// A node left the cluster.
     NodeLeft = "node-left",
-    /// An administrator has removed a node.
+    /// An administrator removed a node.
     NodeRemoved = "node-removed",
-    /// A member is not heard any more.
+    /// A member became unreachable.
     NodeSilent = "node-silent",
-    /// A member that was not heard is heard again.
+    /// A member became reachable again.
     NodeHeard = "node-heard",
-    /// Another node leads the cluster's log.
+    /// The Raft leader changed.
     LeaderElected = "leader-elected",
     /// A critical condition has started.
     ConditionRaised = "condition-raised",
@@ -80,17 +82,17 @@ kinds! {
 }
 
 impl EventKind {
-    /// Whether several nodes see the same, each by itself.
+    /// True if several nodes observe the event independently.
     pub const fn is_witnessed(self) -> bool {
         matches!(self, Self::NodeSilent | Self::NodeHeard | Self::ConditionRaised | Self::ConditionCleared)
     }
 
-    /// Whether every release knows it. Later kinds go to other nodes only by name, in JSON.
+    /// True if every release knows this kind. Later kinds are sent to other nodes only by name, in
+    /// JSON.
     pub fn is_of_first_level(self) -> bool {
         self <= Self::LeaderElected
     }
 
-    /// Whether it tells of single servers.
     pub fn is_of_server(self) -> bool {
         self.family() == "server"
     }
@@ -106,31 +108,29 @@ impl fmt::Display for EventKind {
     }
 }
 
-/// Something that has happened.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Event {
-    /// The same on every node that tells of it, and that of no other event.
+    /// Unique, and identical on every node that reports the event.
     pub id: String,
-    /// When, in Unix milliseconds of `node`.
+    /// Unix milliseconds on the clock of `node`.
     pub unix_ms: u64,
-    /// The node on which it has happened or was asked for, or that has noticed it.
+    /// The node where the event happened, was requested or was noticed.
     pub node: NodeName,
-    /// What kind of thing it is.
     pub kind: EventKind,
-    /// What it is about: a server, a VIP group, a node, a revision.
+    /// A server, VIP group, node or revision.
     pub subject: String,
-    /// What has happened, and why if that is known, in one line.
+    /// A one-line description, with the cause if known.
     pub text: String,
-    /// For what each node sees by itself ([`EventKind::is_witnessed`]): the nodes that have.
+    /// The nodes that observed the event, for kinds that are observed independently.
     #[serde(default)]
     pub seen_by: BTreeSet<NodeName>,
-    /// For a VIP group that `node` has taken or let go of: the epoch of its lease, if it had one.
+    /// The lease epoch, if `node` acquired or released a VIP group under a lease.
     #[serde(default)]
     pub epoch: Option<u64>,
 }
 
 impl Event {
-    /// An event in one line of bounded length, whatever its texts are made of.
+    /// Creates an event, replacing control characters and truncating long text.
     pub fn new(id: String, unix_ms: u64, node: &NodeName, kind: EventKind, subject: &str, text: &str) -> Self {
         let line = |text: &str| text.chars().map(|c| if c.is_control() { ' ' } else { c }).take(MAX_TEXT_CHARS).collect();
         let seen_by = if kind.is_witnessed() { [node.clone()].into() } else { BTreeSet::new() };
@@ -138,12 +138,11 @@ impl Event {
     }
 }
 
-/// The kinds that somebody wants to hear of: one, as `server-down`, or a family, as `server`.
+/// An event filter: one kind, such as `server-down`, or a family, such as `server`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KindSelector(BTreeSet<EventKind>);
 
 impl KindSelector {
-    /// Whether it is meant.
     pub fn is_meant(&self, kind: EventKind) -> bool {
         self.0.contains(&kind)
     }
@@ -160,7 +159,7 @@ impl FromStr for KindSelector {
         if meant.is_empty() {
             let all: Vec<&str> = EventKind::ALL.iter().map(|kind| kind.text()).collect();
             return Err(format!(
-                "there are no events of kind `{}`: use {}, or what they begin with, as `server`",
+                "unknown event kind `{}`: use one of {}, or a family such as `server`",
                 text.chars().take(80).collect::<String>(),
                 all.join(", ")
             ));
@@ -174,14 +173,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_kind_is_written_in_json_as_people_write_it() {
+    fn kind_names_match_json() {
         for kind in EventKind::ALL {
             assert_eq!(serde_json::to_string(kind).unwrap(), format!("\"{kind}\""));
         }
     }
 
     #[test]
-    fn a_kind_or_a_family_is_meant_and_anything_else_is_refused_with_all_that_there_are() {
+    fn selector_accepts_kinds_and_families() {
         let server: KindSelector = "server".parse().unwrap();
         assert!(server.is_meant(EventKind::ServerDown) && server.is_meant(EventKind::ServerMaintained));
         assert!(!server.is_meant(EventKind::VipTaken));
@@ -191,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_are_one_line_of_bounded_length() {
+    fn text_is_one_bounded_line() {
         let node = "d1".parse().unwrap();
         let event = Event::new("1".to_owned(), 1, &node, EventKind::ServerDown, "http/r1", &"a\n\x1b".repeat(1000));
         assert!(event.text.chars().count() == MAX_TEXT_CHARS && event.text.starts_with("a  a"), "{}", event.text);

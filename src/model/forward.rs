@@ -1,4 +1,4 @@
-//! How packets reach real servers.
+//! IPVS forwarding methods.
 
 use serde::{Deserialize, Serialize};
 use std::{fmt, net::IpAddr};
@@ -6,29 +6,34 @@ use std::{fmt, net::IpAddr};
 /// How packets reach a real server.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub enum ForwardMethod {
-    /// Direct routing (`ipvsadm -g`): the same packet, to the real server's Ethernet address; the real server has the VIP on `lo`.
+    /// Direct routing (`ipvsadm -g`): the packet is forwarded unchanged to the server's MAC
+    /// address. The server has the VIP on `lo`.
     #[default]
     Dr,
-    /// Address translation (`ipvsadm -m`): the packet has the real server's address and port, and the answer comes back through the director.
+    /// NAT (`ipvsadm -m`): the destination is rewritten to the server's address and port. Responses
+    /// return through the director.
     Nat,
-    /// The same, and the packet comes from the director's own address, so that its answer finds back by itself. The real server does not see who the client is.
+    /// NAT that also rewrites the source to the director's address, so responses need no special
+    /// route. The server does not see the client's address.
     SourceNat,
-    /// A tunnel (`ipvsadm -i`): the packet goes in one for the real server, which has the VIP.
+    /// Tunnelling (`ipvsadm -i`): the packet is encapsulated and sent to the server, which has the
+    /// VIP.
     Tun(Tunnel),
 }
 
 impl ForwardMethod {
-    /// Whether the real server itself has the VIP, and answers for it.
+    /// True if the real server must have the VIP configured.
     pub const fn needs_vip(self) -> bool {
         matches!(self, ForwardMethod::Dr | ForwardMethod::Tun(_))
     }
 
-    /// Whether the real server gets packets for its own address, at a port of its own.
+    /// True if the destination address and port are rewritten.
     pub const fn translates(self) -> bool {
         matches!(self, ForwardMethod::Nat | ForwardMethod::SourceNat)
     }
 
-    /// Whether packets for `vip` reach a server at `address`. Only tunnels carry one family within the other.
+    /// True if packets for `vip` can be forwarded to `address`. Only tunnels can mix address
+    /// families.
     pub const fn leads(self, vip: &IpAddr, address: &IpAddr) -> bool {
         match self {
             ForwardMethod::Dr | ForwardMethod::Nat | ForwardMethod::SourceNat => vip.is_ipv4() == address.is_ipv4(),
@@ -36,7 +41,7 @@ impl ForwardMethod {
         }
     }
 
-    /// The method without its particulars: `dr`, `nat` or `tun`.
+    /// The method without its options: `dr`, `nat` or `tun`.
     pub const fn name(self) -> &'static str {
         match self {
             ForwardMethod::Dr => "dr",
@@ -46,7 +51,8 @@ impl ForwardMethod {
     }
 }
 
-/// `dr`, `nat`, `nat from the director's address`, `tun` (which is IPIP), `tun gre`, `tun gue to port 6080 with checksums`.
+/// Renders `dr`, `nat`, `nat from the director's address`, `tun` (IPIP), `tun gre` or `tun gue to
+/// port 6080 with checksums`.
 impl fmt::Display for ForwardMethod {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -57,7 +63,7 @@ impl fmt::Display for ForwardMethod {
     }
 }
 
-/// What a packet is put into for a real server behind a tunnel (`ipvsadm --tun-type`).
+/// The tunnel encapsulation (`ipvsadm --tun-type`).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub enum Tunnel {
     /// IP in IP (RFC 2003, RFC 2473), the kernel's default.
@@ -66,18 +72,17 @@ pub enum Tunnel {
     Gre(TunnelChecksum),
     /// Generic UDP encapsulation (draft-ietf-intarea-gue).
     Gue {
-        /// The UDP port at which the real server takes it, never 0.
+        /// The UDP port on the real server, never 0.
         port: u16,
-        /// What guards the header.
         checksum: TunnelChecksum,
     },
 }
 
 impl Tunnel {
-    /// The kernel modules that take packets out of tunnels.
+    /// All kernel modules used for decapsulation.
     pub const MODULES: [&str; 6] = ["ipip", "sit", "ip6_tunnel", "ip_gre", "ip6_gre", "fou"];
 
-    /// The kernel modules that take packets for `vip` out of it at `address`.
+    /// The kernel modules that a server at `address` needs to decapsulate packets for `vip`.
     pub fn modules(self, vip: IpAddr, address: IpAddr) -> impl Iterator<Item = &'static str> {
         let [ipip, sit, ip6_tunnel, ip_gre, ip6_gre, fou] = Self::MODULES;
         let device = match (self, address) {
@@ -91,7 +96,7 @@ impl Tunnel {
         port.into_iter().chain([device])
     }
 
-    /// Its name in ipvsadm and in a cluster file.
+    /// The name in ipvsadm and in the cluster file.
     pub const fn name(self) -> &'static str {
         match self {
             Tunnel::Ipip => "ipip",
@@ -100,7 +105,6 @@ impl Tunnel {
         }
     }
 
-    /// Its checksum.
     pub const fn checksum(self) -> TunnelChecksum {
         match self {
             Tunnel::Ipip => TunnelChecksum::None,
@@ -131,6 +135,6 @@ pub enum TunnelChecksum {
     None,
     /// `ipvsadm --tun-csum`
     Full,
-    /// `ipvsadm --tun-remcsum`: the inner packet's is offloaded to the real server; GUE alone has it.
+    /// `ipvsadm --tun-remcsum`: offloads the inner checksum to the real server. GUE only.
     Remote,
 }

@@ -1,21 +1,23 @@
-//! What a node is for a VIP group, in the words that keepalived has for it, and whom it tells when that changes.
+//! VIP group state changes in keepalived's terms, and the scripts and FIFOs that are notified of
+//! them.
 
 use super::name::{ScriptName, SyncName, VipName};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, fmt, path::PathBuf, time::Duration};
 
-/// What a node can be for a VIP group (keepalived.conf(5), `notify`).
+/// A node's state for a VIP group (`notify` in keepalived.conf(5)).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum MoveState {
-    /// It has the VIPs.
+    /// The node holds the VIPs.
     Master,
-    /// It has them, and another router of lower priority had them, too, which it did not hear.
+    /// The node holds the VIPs and has discovered that a lower-priority router held them too.
     MasterRxLowerPri,
-    /// It has not, and could take them.
+    /// The node is on standby.
     Backup,
-    /// It cannot take them.
+    /// The node cannot take the VIPs.
     Fault,
-    /// It has nothing to do with the group any more: its agent ends, an administrator has withdrawn it, or there is no such group.
+    /// The node no longer takes part: its agent is stopping, an administrator withdrew it, or the
+    /// group was removed.
     Stop,
 }
 
@@ -31,17 +33,17 @@ impl fmt::Display for MoveState {
     }
 }
 
-/// What comes and goes.
+/// The object whose state changed.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub enum MoveSubject {
     /// A VIP group: keepalived's `INSTANCE`.
     Vip(VipName),
-    /// The VIP groups that have this `sync` and move together by VRRP: keepalived's `GROUP`.
+    /// The VRRP groups with this `sync` name, which move together: keepalived's `GROUP`.
     Sync(SyncName),
 }
 
 impl MoveSubject {
-    /// What keepalived calls such a thing, and its name.
+    /// keepalived's keyword for the subject, and its name.
     fn words(&self) -> (&'static str, &str) {
         match self {
             MoveSubject::Vip(vip) => ("INSTANCE", vip.as_str()),
@@ -50,33 +52,34 @@ impl MoveSubject {
     }
 }
 
-/// A change of what this node is for a VIP group, or for several that move together.
+/// A change of this node's state for a VIP group or sync group.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct GroupMove {
-    /// What has moved.
     pub subject: MoveSubject,
-    /// What the node is now.
+    /// The new state.
     pub state: MoveState,
-    /// Its VRRP priority, or what keepalived has by default where the group is held by a lease; 0 for groups that move together, as keepalived has it.
+    /// The VRRP priority. As in keepalived, it is 0 for a sync group; a leased group gets
+    /// keepalived's default.
     pub priority: u8,
     /// The epoch of the lease with which the node holds the group, or last held it.
     pub epoch: Option<u64>,
-    /// When it took the group, in Unix milliseconds; 0 where it does not have it.
+    /// When the node acquired the group, in Unix milliseconds; 0 if it does not hold it.
     pub since_unix_ms: u64,
-    /// How often it has found a MASTER of lower priority beside it.
+    /// Number of times a second MASTER with lower priority was detected.
     #[serde(default)]
     pub rivals: u32,
 }
 
 impl GroupMove {
-    /// Whether the node is the same for the group, and has been all the time. One that held it by fallback and has won the lease is not: there is an
-    /// epoch now. Nor is one that was not the only MASTER meanwhile.
+    /// True if both describe one uninterrupted state. Winning the lease after holding in fallback
+    /// mode counts as a change, since there is now an epoch. So does detecting a second MASTER.
     pub fn is_same(&self, other: &Self) -> bool {
         let is_undisturbed = self.state != MoveState::Master || (self.epoch, self.rivals) == (other.epoch, other.rivals);
         (self.state, self.since_unix_ms) == (other.state, other.since_unix_ms) && is_undisturbed
     }
 
-    /// The arguments that keepalived gives a `notify` script. It has another one for a MASTER that was not the only one: here that is told `MASTER` again.
+    /// The arguments that keepalived passes to a `notify` script. `MASTER_RX_LOWER_PRI`, which has
+    /// a separate script in keepalived, is reported as `MASTER` again.
     pub fn args(&self) -> [String; 4] {
         let (kind, name) = self.subject.words();
         let state = if self.state == MoveState::MasterRxLowerPri { MoveState::Master } else { self.state };
@@ -84,7 +87,7 @@ impl GroupMove {
     }
 }
 
-/// A line of keepalived's `vrrp_notify_fifo`, without its end.
+/// A line of keepalived's `vrrp_notify_fifo`, without the newline.
 impl fmt::Display for GroupMove {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (kind, name) = self.subject.words();
@@ -92,21 +95,20 @@ impl fmt::Display for GroupMove {
     }
 }
 
-/// Somebody who is told of each such change on this node.
+/// A subscriber to this node's state changes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MoveTarget {
-    /// Who.
     pub receiver: MoveReceiver,
-    /// Of which groups; empty: of all.
+    /// The groups to report; empty means all.
     pub vips: BTreeSet<VipName>,
 }
 
-/// How a change is told.
+/// The delivery method for a state change.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum MoveReceiver {
-    /// A script of this node is run, for so long at most.
+    /// Runs a local script with this timeout.
     Script(ScriptName, Duration),
-    /// A line is written to a named pipe.
+    /// Writes a line to a named pipe.
     Fifo(PathBuf),
 }
 

@@ -1,4 +1,4 @@
-//! Settings of IPVS itself, which a cluster file may choose for all directors, or for one.
+//! Global IPVS settings, for all directors or for a single one.
 
 use super::name::NodeName;
 use serde::{Deserialize, Serialize};
@@ -8,44 +8,45 @@ use std::{
     net::{IpAddr, Ipv4Addr},
 };
 
-/// Values by name. Names are those of `net.ipv4.vs.*`, or of [`TIMEOUTS`].
+/// Values by name: a `net.ipv4.vs.*` sysctl or one of [`TIMEOUTS`].
 pub type IpvsValues = BTreeMap<String, String>;
 
-/// For how long an idle connection is kept, in seconds (`ipvsadm --set`): these are no sysctls, and are called as in a cluster file.
+/// Cluster file keys of the idle connection timeouts, in seconds (`ipvsadm --set`). These are not
+/// sysctls.
 pub const TIMEOUTS: [&str; 3] = ["tcp_timeout", "tcp_fin_timeout", "udp_timeout"];
 
-/// What the rules say of IPVS itself. What they do not name is left as it is, but for what rescheduling clients needs.
+/// The `[ipvs]` settings. Unlisted values are left alone, except those needed to reschedule
+/// clients.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct IpvsSettings {
-    /// On all directors.
+    /// Values for all directors.
     pub all: IpvsValues,
-    /// On one of them, in place of those.
+    /// Per-director overrides.
     pub nodes: BTreeMap<NodeName, IpvsValues>,
-    /// Directors tell each other of their connections; `None`: connections are known to the director that forwards them alone.
+    /// If `None`, only the forwarding director knows a connection.
     pub sync: Option<ConnectionSync>,
 }
 
-/// How directors tell each other of connections (`ipvsadm --start-daemon`). The same on all of them.
+/// Connection sync settings (`ipvsadm --start-daemon`), identical on all directors.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ConnectionSync {
-    /// The directors' interface, as the cluster file calls it; `None`: the one that has the address of the agent.
+    /// The interface, by its name in the cluster file. Defaults to the one with the agent's
+    /// address.
     pub interface: Option<String>,
-    /// Only directors with the same number hear each other (`--syncid`).
+    /// Directors ignore messages with a different ID (`--syncid`).
     pub id: u8,
     /// The multicast group.
     pub group: IpAddr,
-    /// The UDP port.
     pub port: u16,
-    /// Hops that a datagram may take.
     pub ttl: u8,
-    /// Longest datagram, in bytes, without the headers of IP and UDP (`--sync-maxlen`).
+    /// Maximum UDP payload in bytes (`--sync-maxlen`).
     pub max_bytes: u16,
 }
 
 impl ConnectionSync {
     /// The kernel's own defaults for a multicast group.
     pub fn in_group(group: IpAddr) -> Self {
-        // What an Ethernet carries, without the headers.
+        // The Ethernet MTU minus the IP and UDP headers.
         let max_bytes = if group.is_ipv4() { 1472 } else { 1452 };
         Self { interface: None, id: 1, group, port: 8848, ttl: 1, max_bytes }
     }
@@ -66,7 +67,7 @@ impl fmt::Display for ConnectionSync {
 }
 
 impl IpvsSettings {
-    /// What holds on a director.
+    /// The effective values on a director.
     pub fn of(&self, node: Option<&NodeName>) -> IpvsValues {
         let own = node.and_then(|node| self.nodes.get(node)).into_iter().flatten();
         self.all.iter().chain(own).map(|(name, value)| (name.clone(), value.clone())).collect()
@@ -78,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_said_of_a_node_goes_before_what_is_said_of_all() {
+    fn node_values_override_global_values() {
         let values = |list: &[(&str, &str)]| list.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
         let d1: NodeName = "d1".parse().unwrap();
         let settings = IpvsSettings {

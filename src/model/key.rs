@@ -1,11 +1,10 @@
-//! Keys, fingerprints and their ids as plain values. `link` signs and seals with them.
+//! Keys, fingerprints and their IDs as plain values, without any cryptography.
 
 use serde::{Deserialize, Serialize};
 use std::{fmt, str::FromStr};
 use subtle::ConstantTimeEq;
 use zeroize::Zeroize;
 
-/// Bytes as lower-case hexadecimal.
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
@@ -22,7 +21,6 @@ fn unhex<const N: usize>(text: &str) -> Option<[u8; N]> {
     Some(bytes)
 }
 
-/// Why a text is no key or fingerprint.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("`{0}` is not {1} hexadecimal digits")]
 pub struct BadHex(String, usize);
@@ -69,19 +67,20 @@ macro_rules! hex_bytes {
 }
 
 hex_bytes!(
-    /// An Ed25519 public key (RFC 8032): what a node, or a token, signs with. Shown by its first 8 bytes.
+    /// An Ed25519 public key (RFC 8032) of a node or join token. Displays its first 8 bytes.
     PublicKey, 32, 8
 );
 hex_bytes!(
-    /// SHA-256 of a certificate's DER. Shown by its first 8 bytes.
+    /// SHA-256 of a certificate's DER. Displays its first 8 bytes.
     Fingerprint, 32, 8
 );
 hex_bytes!(
-    /// Names a join token without revealing it: the first 8 bytes of the SHA-256 of its public key.
+    /// Identifies a join token without revealing it: the first 8 bytes of the SHA-256 of its public
+    /// key.
     TokenId, 8, 8
 );
 
-/// The number of a gossip key. It stands in the header of every datagram that the key seals. No key has the number 0.
+/// Identifies a gossip key in the header of every datagram encrypted with it. Never 0.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct KeyId(pub u16);
@@ -92,13 +91,13 @@ impl fmt::Display for KeyId {
     }
 }
 
-/// 32 secret bytes: wiped when dropped, never shown, compared in constant time.
+/// 32 secret bytes: zeroized on drop, never displayed, compared in constant time.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Secret([u8; 32]);
 
 impl Secret {
-    /// Takes the bytes. The caller wipes its own copy.
+    /// The caller must zeroize its own copy.
     pub fn new(bytes: [u8; 32]) -> Self {
         Self(bytes)
     }
@@ -129,13 +128,11 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// What a remote identity may do.
+/// The permissions of a remote identity.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Access {
-    /// Read.
     ReadOnly,
-    /// Read and change.
     Admin,
 }
 
@@ -153,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fingerprint_is_read_as_it_is_written_and_shown_short() {
+    fn fingerprint_round_trips_and_displays_short() {
         let fingerprint = Fingerprint([0xab; 32]);
         let json = serde_json::to_string(&fingerprint).unwrap();
         assert_eq!(serde_json::from_str::<Fingerprint>(&json).unwrap(), fingerprint);
@@ -163,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_is_not_shown() {
+    fn secret_is_hidden_in_debug_output() {
         let secret = Secret::new([7; 32]);
         assert_eq!(format!("{secret:?}"), "(secret)");
         assert_eq!(secret, Secret::new([7; 32]));

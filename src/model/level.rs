@@ -16,12 +16,11 @@ impl Level {
     /// The highest level that this build supports.
     pub const MAX: Level = Level(3);
 
-    /// Whether this build supports it.
     pub fn is_supported(self) -> bool {
         (Self::FIRST..=Self::MAX).contains(&self)
     }
 
-    /// The version number at this level of a format that has the number `first` at level 1.
+    /// The version of a format at this level, given its version `first` at level 1.
     pub const fn format(self, first: u16) -> u16 {
         first.saturating_add(self.0).saturating_sub(1)
     }

@@ -1,4 +1,4 @@
-//! Which packets a virtual service takes: those to some ports, or those that a packet filter has marked.
+//! The traffic that a virtual service matches: ports or a firewall mark.
 
 use serde::{Deserialize, Serialize};
 use std::{fmt, str::FromStr};
@@ -16,7 +16,6 @@ pub enum Protocol {
 }
 
 impl Protocol {
-    /// Each of them.
     pub const ALL: [Protocol; 3] = [Protocol::Tcp, Protocol::Udp, Protocol::Sctp];
 }
 
@@ -40,22 +39,19 @@ impl FromStr for Protocol {
     }
 }
 
-/// Ports from `first` to `last`, both of them included.
+/// An inclusive port range.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct PortRange {
-    /// The lowest.
     pub first: u16,
-    /// The highest, no lower than the first.
+    /// At least `first`.
     pub last: u16,
 }
 
 impl PortRange {
-    /// How many ports these are.
     pub fn count(self) -> usize {
         usize::from(self.last.saturating_sub(self.first)) + 1
     }
 
-    /// Whether a port is in both.
     pub const fn overlaps(self, other: Self) -> bool {
         self.first <= other.last && other.first <= self.last
     }
@@ -67,22 +63,21 @@ impl fmt::Display for PortRange {
     }
 }
 
-/// The ports of a service, each of which is an IPVS service of its own; or all ports as one.
+/// The ports of a service. Each becomes a separate IPVS service, except for the wildcard.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Ports(Vec<PortRange>);
 
 impl Ports {
-    /// All ports as one service (port 0 of IPVS, which wants persistence).
+    /// The wildcard: IPVS port 0, which requires persistence.
     pub fn all() -> Self {
         Self(vec![PortRange { first: 0, last: 0 }])
     }
 
-    /// A single port.
     pub fn one(port: u16) -> Self {
         Self(vec![PortRange { first: port, last: port }])
     }
 
-    /// These, in order, with ranges that touch put together.
+    /// Sorts the ranges and merges those that overlap or touch.
     pub fn new(mut ranges: Vec<PortRange>) -> Self {
         ranges.sort_unstable();
         let mut joined: Vec<PortRange> = Vec::with_capacity(ranges.len());
@@ -95,22 +90,21 @@ impl Ports {
         Self(joined)
     }
 
-    /// The ranges, in order, with gaps between them.
+    /// Sorted, disjoint and non-adjacent.
     pub fn ranges(&self) -> &[PortRange] {
         &self.0
     }
 
-    /// Each port in order; 0 where all ports are one service.
+    /// All ports in order; only 0 for the wildcard.
     pub fn iter(&self) -> impl Iterator<Item = u16> + Clone + '_ {
         self.0.iter().flat_map(|range| range.first..=range.last)
     }
 
-    /// How many IPVS services these are on one address.
+    /// The number of IPVS services per address.
     pub fn count(&self) -> usize {
         self.0.iter().map(|range| range.count()).sum()
     }
 
-    /// Whether all ports are one service.
     pub fn is_all(&self) -> bool {
         *self == Self::all()
     }
@@ -126,17 +120,16 @@ impl fmt::Display for Ports {
     }
 }
 
-/// Which packets to its VIPs a service takes.
+/// The packets to its VIPs that a service matches.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub enum Listener {
-    /// Those of a protocol to some ports.
     Ports(Protocol, Ports),
-    /// Those that a packet filter of the director has given this mark (`ipvsadm -f`), never 0.
+    /// A non-zero firewall mark (`ipvsadm -f`).
     Mark(u32),
 }
 
 impl Listener {
-    /// The port at which a server is checked, and answers, where none is given; `None`: there is not one that is more than others.
+    /// The default port of servers and checks; `None` for the wildcard and for marks.
     pub fn first_port(&self) -> Option<u16> {
         match self {
             Listener::Ports(_, ports) => ports.iter().next().filter(|port| *port != 0),
@@ -144,7 +137,7 @@ impl Listener {
         }
     }
 
-    /// How many IPVS services it is on one address, or of one family where packets are marked.
+    /// The number of IPVS services per address, or per address family for a mark.
     pub fn count(&self) -> usize {
         match self {
             Listener::Ports(_, ports) => ports.count(),
@@ -153,7 +146,7 @@ impl Listener {
     }
 }
 
-/// As people read it: `tcp port 80`, `tcp ports 80,443`, `tcp all ports`, `mark 8`.
+/// Renders `tcp port 80`, `tcp ports 80,443`, `tcp all ports` or `mark 8`.
 impl fmt::Display for Listener {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -170,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ports_have_one_form() {
+    fn ports_are_normalised() {
         let range = |first, last| PortRange { first, last };
         let ports = Ports::new(vec![range(443, 443), range(80, 80), range(8001, 8010), range(8000, 8000), range(8005, 8006)]);
         assert_eq!(ports.ranges(), [range(80, 80), range(443, 443), range(8000, 8010)]);
@@ -180,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_listener_is_said_in_words() {
+    fn listener_display_and_first_port() {
         for (listener, said, first) in [
             (Listener::Ports(Protocol::Tcp, Ports::one(80)), "tcp port 80", Some(80)),
             (Listener::Ports(Protocol::Sctp, Ports::all()), "sctp all ports", None),

@@ -6,7 +6,7 @@ use std::{fmt, str::FromStr};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Mac(pub [u8; 6]);
 
-/// As `ip link` shows it.
+/// The format of `ip link`.
 impl fmt::Display for Mac {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [first, rest @ ..] = self.0;
@@ -15,9 +15,8 @@ impl fmt::Display for Mac {
     }
 }
 
-/// A text that is no Ethernet address.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("not an Ethernet address such as 02:00:0a:00:00:0b")]
+#[error("invalid MAC address: expected something like 02:00:0a:00:00:0b")]
 pub struct BadMac;
 
 impl FromStr for Mac {
@@ -38,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_shown_as_ip_shows_it_and_read_again() {
+    fn mac_round_trips() {
         let mac = Mac([2, 0, 10, 0, 0, 171]);
         assert_eq!((mac.to_string().as_str(), "02:00:0a:00:00:ab".parse()), ("02:00:0a:00:00:ab", Ok(mac)));
         for bad in ["", "02:00:0a:00:00", "02:00:0a:00:00:ab:01", "2:0:a:0:0:ab", "02:00:0a:00:00:+b", "02-00-0a-00-00-ab"] {

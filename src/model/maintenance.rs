@@ -1,4 +1,4 @@
-//! What administrators say of single real servers beside the rules: drained, disabled, another weight.
+//! Administrative overrides of real servers: drained, disabled or reweighted.
 
 use super::{
     name::{self, BadName, ServerName, ServiceName},
@@ -7,13 +7,13 @@ use super::{
 use serde::{Deserialize, Serialize, Serializer};
 use std::{fmt, net::IpAddr, str::FromStr};
 
-/// How an administrator keeps a real server from new connections.
+/// How a server is kept from receiving new connections.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Halt {
-    /// It has weight 0: connections that it has go on.
+    /// Weight 0: existing connections continue.
     Drained,
-    /// It is out of IPVS: its connections end at once.
+    /// Removed from IPVS: existing connections end immediately.
     Disabled,
 }
 
@@ -26,42 +26,37 @@ impl fmt::Display for Halt {
     }
 }
 
-/// Something that an administrator has said, and when.
+/// An override with the time at which it was set.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Since<T> {
-    /// What was said.
     pub value: T,
-    /// When, in Unix seconds: a label for people.
+    /// Unix seconds, for display only.
     pub unix_s: u64,
 }
 
-/// All that administrators say of one real server of one service.
+/// The overrides of one real server in one service.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Maintenance {
-    /// It is to get no new connections.
     pub halt: Option<Since<Halt>>,
-    /// Its weight while it is in, instead of that in the rules.
+    /// Replaces the configured weight while the server is in rotation.
     pub weight: Option<Since<Weight>>,
 }
 
-/// What an administrator changes of it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum MaintenanceChange {
-    /// The server is to be drained.
     Drain,
-    /// The server is to be disabled.
     Disable,
-    /// The server is back in service: neither drained nor disabled.
+    /// Undoes `Drain` or `Disable`.
     Enable,
-    /// The server has this weight from now on, whatever the rules say.
+    /// Overrides the configured weight.
     Weight(Weight),
-    /// The server has the weight of the rules again.
+    /// Restores the configured weight.
     ResetWeight,
 }
 
 impl Maintenance {
-    /// Makes a change at a time in Unix seconds. What is said again keeps its time.
+    /// Applies a change. Repeating an override keeps its original timestamp.
     pub fn change(&mut self, change: MaintenanceChange, unix_s: u64) {
         match change {
             MaintenanceChange::Drain => say(&mut self.halt, Halt::Drained, unix_s),
@@ -72,7 +67,6 @@ impl Maintenance {
         }
     }
 
-    /// Whether nothing is said.
     pub const fn is_empty(&self) -> bool {
         self.halt.is_none() && self.weight.is_none()
     }
@@ -84,16 +78,16 @@ fn say<T: PartialEq>(said: &mut Option<Since<T>>, value: T, unix_s: u64) {
     }
 }
 
-/// Which real servers a person means: `r1` or `10.0.0.21` in every service that has it, `http/r1` in one.
+/// Selects real servers: `r1` or `10.0.0.21` in every service, `http/r1` in one.
 #[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
 #[serde(try_from = "String")]
 pub struct ServerSelector {
-    /// The only service that is meant; `None`: all.
+    /// `None` selects all services.
     pub service: Option<ServiceName>,
     server: ServerIdentity,
 }
 
-/// A text may be both, as `10.0.0.21` is.
+/// Text such as `10.0.0.21` is both a valid name and an address.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct ServerIdentity {
     text: String,
@@ -102,25 +96,24 @@ struct ServerIdentity {
 }
 
 impl ServerSelector {
-    /// The server as the person has written it, without the service.
+    /// The server as typed, without the service.
     pub fn server(&self) -> &str {
         &self.server.text
     }
 
-    /// The same server, in this service alone.
+    /// Restricts the selector to one service.
     ///
     /// # Errors
-    /// Another service is named already.
+    /// The selector already names a different service.
     pub fn in_service(self, service: ServiceName) -> Result<Self, String> {
         match &self.service {
             Some(named) if !named.matches(&service) => {
-                Err(format!("{self} is in service {named}, and --service says {service}: say one of them"))
+                Err(format!("{self} names service {named}, but --service is {service}: give only one of them"))
             }
             _ => Ok(Self { service: Some(service), ..self }),
         }
     }
 
-    /// Whether a server of a service is meant.
     pub fn is_meant(&self, service: &ServiceName, name: &ServerName, address: IpAddr) -> bool {
         self.service.as_ref().is_none_or(|meant| meant.matches(service))
             && (self.server.name.as_ref().is_some_and(|meant| meant.matches(name)) || self.server.address == Some(address))
@@ -136,7 +129,7 @@ impl FromStr for ServerSelector {
         };
         let (name, address) = (server.parse::<ServerName>(), server.parse().ok());
         if let (Err(why), None) = (&name, address) {
-            return Err(format!("{why}, or write the server's address"));
+            return Err(format!("{why}, or give the server's address"));
         }
         Ok(Self { service, server: ServerIdentity { text: server.to_owned(), name: name.ok(), address } })
     }
@@ -170,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_said_again_keeps_its_time_and_enabling_keeps_the_weight() {
+    fn repeat_keeps_timestamp_and_enable_keeps_weight() {
         let mut said = Maintenance::default();
         said.change(MaintenanceChange::Drain, 1);
         said.change(MaintenanceChange::Drain, 2);
@@ -185,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_is_meant_by_name_by_address_and_in_one_service() {
+    fn selector_matches_name_address_and_service() {
         let (http, mail, r1): (ServiceName, ServiceName, ServerName) =
             ("http".parse().unwrap(), "mail".parse().unwrap(), "r1".parse().unwrap());
         let address = IpAddr::from([10, 0, 0, 21]);
@@ -200,7 +193,7 @@ mod tests {
         );
         assert!("http/".parse::<ServerSelector>().is_err() && "fd00::21".parse::<ServerSelector>().is_ok());
         let of_http: ServerSelector = "http/r1".parse().unwrap();
-        assert!(of_http.clone().in_service(mail).unwrap_err().contains("say one of them"));
+        assert!(of_http.clone().in_service(mail).unwrap_err().contains("give only one of them"));
         assert_eq!(of_http.clone().in_service(http), Ok(of_http));
     }
 }

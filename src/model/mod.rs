@@ -1,4 +1,5 @@
-//! The types that the whole program shares: names, nodes, services, checks, VIP groups. A value is parsed into them once, and is valid from then on. `tables` has them without empty room.
+//! Shared domain types: names, nodes, services, health checks and VIP groups. Values are validated
+//! once, when they are parsed.
 
 pub mod address_set;
 pub mod check;

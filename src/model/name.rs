@@ -1,22 +1,20 @@
 //! Names of nodes, VIP groups, services, real servers, zones, remote identities and check scripts.
 //!
-//! Many tables have them for each real server, so that a name is one pointer wide.
+//! A name is one pointer wide, because many tables hold one per real server.
 //!
-//! Names of nodes, zones and identities are in lower case: they appear in certificates or come from
-//! host names, and `config::value` folds what people type. The others keep their case, because
-//! scripts written for keepalived expect `VI_1`. Equality is exact; `matches` is for lookups by people.
+//! Node, zone and identity names are lower case: they appear in certificates or come from host
+//! names, so user input is folded when it is parsed. Other names keep their case, because scripts
+//! written for keepalived expect `VI_1`. Equality is exact; `matches` is for user lookups.
 
 use arcstr::ArcStr;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::{fmt, marker::PhantomData, str::FromStr};
 
-/// Why a text is no name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("`{0}` is not a name: use 1 to 63 of a-z, 0-9, `-`, `_` and `.`, starting with a letter or digit")]
 pub struct BadName(pub String);
 
 impl BadName {
-    /// The error for this text.
     pub fn new(text: &str) -> Self {
         Self(text.chars().take(80).collect())
     }
@@ -26,7 +24,7 @@ impl BadName {
 /// codec refuse such a name for nodes that cannot decode it.
 pub const WITH_CAPITALS: &str = "NameWithCapitals";
 
-/// Serialises a text that holds names.
+/// Serialises a string that contains names.
 pub(super) fn serialize<S: Serializer>(text: &str, has_capitals: bool, serializer: S) -> Result<S::Ok, S::Error> {
     if has_capitals { serializer.serialize_newtype_struct(WITH_CAPITALS, text) } else { serializer.serialize_str(text) }
 }
@@ -47,7 +45,7 @@ fn check(text: &str, case: Case) -> Result<(), BadName> {
     if is_name && (case == Case::Any || !has_capitals(text)) { Ok(()) } else { Err(BadName::new(text)) }
 }
 
-/// Reads a name without a copy of its text in between: lease messages name their groups.
+/// Parses a name without an intermediate `String`, since every lease message names its groups.
 struct NameVisitor<N>(PhantomData<N>);
 
 impl<N: FromStr<Err = BadName>> de::Visitor<'_> for NameVisitor<N> {
@@ -69,12 +67,11 @@ macro_rules! name {
         pub struct $type(ArcStr);
 
         impl $type {
-            /// The name as text.
             pub fn as_str(&self) -> &str {
                 &self.0
             }
 
-            /// Whether both are the same but for case.
+            /// Case-insensitive comparison.
             pub fn matches(&self, other: &Self) -> bool {
                 self.0.eq_ignore_ascii_case(&other.0)
             }
@@ -127,7 +124,7 @@ macro_rules! name {
 }
 
 name!(
-    /// A node of the cluster, unique in it.
+    /// The unique name of a cluster node.
     NodeName,
     Lower
 );
@@ -137,7 +134,7 @@ name!(
     Any
 );
 name!(
-    /// VIP groups that are held by VRRP and move together.
+    /// A sync group: VRRP groups that move together.
     SyncName,
     Any
 );
@@ -153,7 +150,7 @@ name!(
 );
 
 name!(
-    /// A zone: a room, a rack, a power feed, whose nodes fail together. Voters are spread over zones.
+    /// A failure domain such as a room, rack or power feed. Voters are spread across zones.
     ZoneName,
     Lower
 );
@@ -163,13 +160,13 @@ name!(
     Lower
 );
 name!(
-    /// A track: one thing that a node watches on itself, unique on that node.
+    /// A track: a local resource that a node monitors. Unique on that node.
     TrackName,
     Any
 );
 name!(
-    /// A script that checks real servers. Each node has its own file of that name, in its own directory. A name has no `/` in it and does not begin
-    /// with a dot.
+    /// A check script, looked up in each node's own script directory. The name cannot contain `/`
+    /// or start with a dot.
     ScriptName,
     Any
 );
@@ -182,7 +179,7 @@ mod tests {
     fn node_names_are_lower_case_and_bounded() {
         assert!("web-1.a_b".parse::<NodeName>().is_ok());
         for bad in ["", "-a", "A", "a b", "a/b", &"x".repeat(64)] {
-            assert!(bad.parse::<NodeName>().is_err(), "{bad:?} was taken");
+            assert!(bad.parse::<NodeName>().is_err(), "{bad:?} was accepted");
         }
     }
 

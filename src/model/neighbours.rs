@@ -1,4 +1,5 @@
-//! What a node says of its LANs: its Ethernet addresses, and whom it and its gateways take for the holder of a VIP.
+//! A node's report on its LANs: its MAC addresses, and which hosts it and its gateways resolve each
+//! VIP to.
 
 use super::{mac::Mac, network::is_name, prefix::IpPrefix};
 use std::{
@@ -6,38 +7,36 @@ use std::{
     net::IpAddr,
 };
 
-/// Most interfaces of a node that are gossiped.
+/// Maximum interfaces in gossip.
 const MOST_LANS: usize = 12;
-/// Most networks of an interface that are gossiped, of IPv4 and as many of IPv6.
+/// Maximum networks per interface and address family in gossip.
 const MOST_NETWORKS: usize = 4;
-/// Most VIPs of which a node says that somebody else than the holder answers, and as many of which a gateway has another Ethernet address.
+/// Maximum VIPs in each of `answers` and `stale` in gossip.
 const MOST_VIPS: usize = 64;
-/// Most machines that are named for one VIP.
+/// Maximum MAC addresses listed per VIP.
 const MOST_ANSWERS: usize = 8;
 
 /// An interface as its neighbours see it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Lan {
-    /// Its Ethernet address.
     pub mac: Mac,
-    /// The networks whose addresses are looked for there, without the link-local one.
+    /// The on-link networks, excluding link-local.
     pub networks: BTreeSet<IpPrefix>,
 }
 
-/// See the file's first line.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct NeighbourReport {
-    /// Its interfaces, by name.
+    /// Interfaces by name.
     pub lans: BTreeMap<String, Lan>,
-    /// VIPs of other nodes for which not the holder answers, or not the holder alone: every machine that does, none where nobody does. Nothing is said of a VIP
-    /// for which all is well.
+    /// VIPs of other nodes that are not answered by the holder alone, with every MAC address that
+    /// answers (possibly none). Healthy VIPs are omitted.
     pub answers: BTreeMap<IpAddr, BTreeSet<Mac>>,
-    /// VIPs that this node holds and that a gateway looks for elsewhere, and which gateway.
+    /// VIPs held by this node for which a gateway has a stale neighbour entry, with that gateway.
     pub stale: BTreeMap<IpAddr, IpAddr>,
 }
 
 impl NeighbourReport {
-    /// The part of it that is gossiped.
+    /// Truncates the report to the gossip limits.
     pub fn told(&self) -> Self {
         let few = |networks: &BTreeSet<IpPrefix>| -> BTreeSet<IpPrefix> {
             let of =
@@ -60,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_told_is_bounded() {
+    fn gossiped_report_is_bounded() {
         let number = |n: u8| IpAddr::from([10, 0, 0, n]);
         let macs: BTreeSet<Mac> = (0..100).map(|n| Mac([2, 0, 0, 0, 0, n])).collect();
         let networks =

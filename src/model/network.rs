@@ -1,4 +1,5 @@
-//! The network interfaces, addresses and kernel modules of a node, as far as the rules need them.
+//! A node's interfaces, addresses and kernel modules, as needed to validate the configuration
+//! against it.
 
 use super::check::ProbeAddress;
 use serde::{Deserialize, Serialize};
@@ -7,81 +8,83 @@ use std::{
     net::IpAddr,
 };
 
-/// Most interfaces of a node that are gossiped.
+/// Maximum interfaces in gossip.
 const MAX_INTERFACES: usize = 20;
-/// Most addresses of a node that are gossiped.
+/// Maximum addresses in gossip.
 const MAX_ADDRESSES: usize = 12;
-/// Most entries of `[interfaces]` in agent.toml that are gossiped.
+/// Maximum `[interfaces]` entries in gossip.
 const MAX_CALLED: usize = 8;
-/// Most interfaces in a VRF that are gossiped.
+/// Maximum VRF interfaces in gossip.
 const MAX_IN_VRF: usize = 8;
-/// Most missing modules that are gossiped.
+/// Maximum missing modules in gossip.
 const MAX_MODULES: usize = 24;
-/// Longest name of an interface (`IFNAMSIZ`), and of the modules that matter here.
+/// Longest interface name (`IFNAMSIZ`). The relevant module names fit too.
 const MAX_NAME_BYTES: usize = 15;
 
-/// The packages that have a kernel's modules, by distribution.
+/// The package that provides kernel modules, by distribution.
 pub const MODULE_PACKAGES: &str =
     "Debian: linux-image-$(uname -r), Ubuntu: linux-modules-extra-$(uname -r), RHEL: kernel-modules-$(uname -r)";
 
 /// The network interfaces and addresses of a node.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct NodeNetwork {
-    /// Names of its interfaces, the alternative ones among them.
+    /// Interface names, including alternative names.
     pub interfaces: BTreeSet<String>,
-    /// The node may have more interfaces than these.
+    /// The interface list may be incomplete.
     #[serde(default)]
     pub more: bool,
-    /// Its own addresses, without VIPs that the agent has put there, addresses on `lo`, and link-local ones.
+    /// Local addresses, excluding VIPs, addresses on `lo` and link-local addresses.
     pub addresses: BTreeSet<IpAddr>,
-    /// The node has more addresses than these from which it can ask others: on `lo`, or on an interface without ARP.
+    /// The node has other possible source addresses: on `lo`, or on an interface without ARP.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub more_addresses: bool,
-    /// `interface` in its agent.toml: where it puts VIPs, if the cluster file names only one interface.
+    /// `interface` in agent.toml: the VIP interface, used if the cluster file names only one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub vips_on: Option<String>,
-    /// `[interfaces]` in its agent.toml: the names that interfaces of the cluster file have on this node.
+    /// `[interfaces]` in agent.toml: maps cluster file interface names to local names.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub called: BTreeMap<String, String>,
-    /// The longest packet of the interface that has the address by which other nodes reach it, in bytes.
+    /// The MTU of the interface that has the node's cluster address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mtu: Option<u32>,
-    /// Kernel modules for forwarding that it has not, and cannot load.
+    /// Forwarding modules that are neither loaded nor loadable.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub missing_modules: BTreeSet<String>,
-    /// On directors: the names of IPVS's own sysctls in this kernel. Empty: they are not known. They are gossiped by themselves.
+    /// On directors, the names of this kernel's IPVS sysctls; empty if unknown. Gossiped
+    /// separately.
     #[serde(skip)]
     pub ipvs_sysctls: BTreeSet<String>,
-    /// No interface has the agent's address together with a network: it is a /32 or /128, or on `lo`.
+    /// The agent's address has no on-link network: it is a /32 or /128, or on `lo`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub off_network: bool,
-    /// Those of its interfaces that are in a VRF.
+    /// The interfaces that belong to a VRF.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub in_vrf: BTreeSet<String>,
 }
 
 impl NodeNetwork {
-    /// The interface on which this node puts a group that the cluster file puts on `interface`. `only`: the cluster file names no other interface.
+    /// Maps an interface in the cluster file to its local name. `only` is true if the cluster file
+    /// names no other interface.
     pub fn places<'a>(&'a self, interface: &'a str, only: bool) -> &'a str {
         let default = self.vips_on.as_ref().filter(|_| only);
         self.called.get(interface).or(default).map_or(interface, String::as_str)
     }
 
-    /// Whether it certainly has no such interface.
+    /// True if the interface is known to be missing.
     pub fn lacks(&self, interface: &str) -> bool {
         !self.more && !self.interfaces.contains(interface)
     }
 
-    /// Whether it certainly has no such address that probes could come from.
+    /// True if the node is known to have no matching source address.
     pub fn lacks_address(&self, wanted: &ProbeAddress) -> bool {
         !self.more_addresses && !self.addresses.iter().any(|address| wanted.admits(*address))
     }
 
-    /// The part of it that is gossiped.
+    /// Truncates the data to the gossip limits.
     pub fn told(&self) -> Self {
         let known: BTreeSet<String> = self.interfaces.iter().filter(|name| is_name(name)).take(MAX_INTERFACES).cloned().collect();
         Self {
-            // An interface whose name is left out may be the one that is meant.
+            // An omitted interface may be the one that the configuration refers to.
             more: self.more || known.len() < self.interfaces.len() || self.called.len() > MAX_CALLED,
             in_vrf: self.in_vrf.intersection(&known).take(MAX_IN_VRF).cloned().collect(),
             interfaces: known,
@@ -96,7 +99,7 @@ impl NodeNetwork {
         }
     }
 
-    /// Whether a node may gossip this: no more than [`NodeNetwork::told`] returns, and only names that can be shown.
+    /// Validates received gossip: it must be within the limits and contain only printable names.
     pub fn may_be_told(&self) -> bool {
         let configured = self.called.iter().flat_map(|(name, here)| [name, here]).chain(&self.vips_on);
         self.interfaces.len() <= MAX_INTERFACES
@@ -108,7 +111,8 @@ impl NodeNetwork {
     }
 }
 
-/// Whether Linux accepts a name (`dev_valid_name` in net/core/dev.c) that a terminal can show, too. Longer alternative names are not gossiped.
+/// True if Linux accepts the name (`dev_valid_name` in net/core/dev.c) and it is printable. Longer
+/// alternative names are not gossiped.
 pub(super) fn is_name(name: &str) -> bool {
     let shown = |c: char| !c.is_whitespace() && !c.is_control() && c != '/' && c != ':';
     (1..=MAX_NAME_BYTES).contains(&name.len()) && name.chars().all(shown)
@@ -123,14 +127,14 @@ mod tests {
     }
 
     #[test]
-    fn an_interface_is_lacking_only_where_all_are_known() {
+    fn interface_is_missing_only_if_list_is_complete() {
         let network = having(&["eth0", "lo"]);
         assert!(network.lacks("eth9") && !network.lacks("eth0"));
         assert!(!NodeNetwork { more: true, ..network }.lacks("eth9"));
     }
 
     #[test]
-    fn what_agent_toml_says_counts_more_than_the_cluster_file() {
+    fn agent_config_overrides_cluster_interface() {
         assert_eq!(having(&[]).places("eth0", true), "eth0");
         let mut network = NodeNetwork { vips_on: Some("ens3".to_owned()), ..having(&[]) };
         assert_eq!((network.places("eth0", true), network.places("eth0", false)), ("ens3", "eth0"));
@@ -139,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_told_is_bounded_and_says_so() {
+    fn gossiped_network_is_bounded_and_flagged() {
         let few = having(&["eth0", "lo"]);
         assert_eq!(few.told(), few);
         let many: Vec<String> = (0..100).map(|n| format!("\"\"\"\"\"\"\"\"\"\"\"{n:04}")).collect();
@@ -154,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_shown_is_not_told() {
+    fn unprintable_names_are_not_gossiped() {
         for odd in ["eth\u{1b}[2J", "a b", "", "a-name-that-is-an-alternative-one"] {
             let network = having(&["eth0", odd]);
             assert!(!network.may_be_told());

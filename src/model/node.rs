@@ -7,7 +7,7 @@ use super::{
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, fmt, net::SocketAddr, str::FromStr};
 
-/// A node's number in Raft and in the lease. The cluster gives it at join, and never to another node.
+/// A node's ID in Raft and in the lease protocol. Assigned at join and never reused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Default)]
 #[serde(transparent)]
 pub struct NodeId(pub u64);
@@ -24,20 +24,20 @@ impl fmt::Debug for NodeId {
     }
 }
 
-/// A role: what a node does in the cluster. A node may have several.
+/// A node's function in the cluster. A node may have several roles.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Role {
     /// Forwards with IPVS and may hold VIPs.
     Director,
-    /// Answers requests; has the VIPs of its services on `lo`.
+    /// Serves requests and has its services' VIPs on `lo`.
     RealServer,
-    /// Observes and votes; carries no traffic.
+    /// Runs health checks and votes, but carries no traffic.
     Witness,
 }
 
 impl Role {
-    /// Every role, in the order in which they are shown.
+    /// All roles, in display order.
     pub const ALL: [Role; 3] = [Role::Director, Role::RealServer, Role::Witness];
 }
 
@@ -69,7 +69,7 @@ pub struct Roles(BTreeSet<Role>);
 impl TryFrom<BTreeSet<Role>> for Roles {
     type Error = &'static str;
     fn try_from(roles: BTreeSet<Role>) -> Result<Self, Self::Error> {
-        Roles::new(roles).ok_or("a node has at least one role")
+        Roles::new(roles).ok_or("a node needs at least one role")
     }
 }
 
@@ -80,13 +80,12 @@ impl From<Roles> for BTreeSet<Role> {
 }
 
 impl Roles {
-    /// `None` for an empty set: a node without a role does nothing.
+    /// Returns `None` for an empty set.
     pub fn new(roles: impl IntoIterator<Item = Role>) -> Option<Self> {
         let roles: BTreeSet<Role> = roles.into_iter().collect();
         (!roles.is_empty()).then_some(Self(roles))
     }
 
-    /// Whether the node has `role`.
     pub fn has(&self, role: Role) -> bool {
         self.0.contains(&role)
     }
@@ -107,28 +106,25 @@ impl fmt::Display for Roles {
 /// A member, as the replicated state lists it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct NodeRecord {
-    /// Its number.
     pub id: NodeId,
-    /// Its name.
     pub name: NodeName,
-    /// Its roles.
     pub roles: Roles,
-    /// The address at which it receives gossip (UDP) and Raft (TCP). Its guard listens on UDP at the next port, see [`NodeRecord::guard_addr`].
+    /// The gossip (UDP) and Raft (TCP) address. The guard listens on the next UDP port.
     pub addr: SocketAddr,
-    /// Its zone, if its configuration names one.
     pub zone: Option<ZoneName>,
-    /// The public key of its node key, which signs its datagrams, its node state and its certificate request.
+    /// Verifies the node's datagrams, node state and certificate request.
     pub key: PublicKey,
 }
 
 impl NodeRecord {
-    /// The address at which the node's guard receives lease messages: the port after that of [`NodeRecord::addr`].
+    /// The address at which the node's guard receives lease messages.
     pub fn guard_addr(&self) -> SocketAddr {
         guard_addr(self.addr)
     }
 }
 
-/// The guard's address of the node whose gossip and Raft address is `addr`. Configured ports end at 65534, so that there is a next one.
+/// The guard address for a gossip and Raft address. Configured ports stop at 65534, so the next
+/// port always exists.
 pub fn guard_addr(addr: SocketAddr) -> SocketAddr {
     SocketAddr::new(addr.ip(), addr.port().saturating_add(1))
 }
@@ -138,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_roles_are_never_read_as_roles() {
+    fn empty_role_set_is_rejected() {
         assert!(serde_json::from_str::<Roles>("[]").unwrap_err().to_string().contains("at least one role"));
         let roles = Roles::new([Role::Director, Role::Witness]).unwrap();
         assert_eq!(serde_json::to_string(&roles).unwrap(), r#"["director","witness"]"#);

@@ -15,7 +15,6 @@ use std::{fmt, str::FromStr, time::Duration};
 pub struct NotifyTarget {
     /// Its position among the `[[notify]]` tables of agent.toml, from 1.
     pub number: usize,
-    /// The destination.
     pub receiver: EventReceiver,
     /// The kinds of events that it gets. Empty means all.
     pub kinds: Vec<KindSelector>,
@@ -32,7 +31,6 @@ impl NotifyTarget {
         public_key(if self.every_node { format!("{identity} on {me}") } else { identity })
     }
 
-    /// Whether `kinds` selects this kind.
     pub fn wants(&self, kind: EventKind) -> bool {
         self.kinds.is_empty() || self.kinds.iter().any(|selector| selector.is_meant(kind))
     }
@@ -78,7 +76,7 @@ impl EventReceiver {
     }
 }
 
-/// For people, without secrets.
+/// Omits secrets.
 impl fmt::Display for EventReceiver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -93,7 +91,6 @@ impl fmt::Display for EventReceiver {
 /// An HTTP endpoint, and the form of its requests.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Webhook {
-    /// The URL.
     pub url: WebhookUrl,
     /// The service whose API the endpoint speaks.
     pub format: WebhookFormat,
@@ -112,7 +109,6 @@ pub struct WebhookUrl {
     pub is_tls: bool,
     /// A name or an address, without brackets.
     pub host: String,
-    /// The port.
     pub port: u16,
     /// The path and the query.
     pub path: String,
@@ -135,7 +131,7 @@ impl WebhookUrl {
 impl FromStr for WebhookUrl {
     type Err = &'static str;
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        const WRONG: &str = "this is not a URL: write https://HOST/PATH or http://HOST:PORT/PATH, without spaces";
+        const WRONG: &str = "invalid URL: expected https://HOST/PATH or http://HOST:PORT/PATH, without spaces";
         let url: Uri = text.trim().parse().map_err(|_| WRONG)?;
         let is_tls = match url.scheme_str() {
             Some("https") => true,
@@ -240,9 +236,7 @@ impl fmt::Display for WebhookFormat {
 pub struct Email {
     /// A name or an address, without brackets.
     pub host: String,
-    /// The port.
     pub port: u16,
-    /// How the connection is encrypted.
     pub tls: SmtpTls,
     /// A PEM file of CAs, one of which must have signed the server's certificate.
     pub ca: String,
@@ -250,9 +244,7 @@ pub struct Email {
     pub helo: Option<String>,
     /// The account, if the server requires one.
     pub login: Option<SmtpLogin>,
-    /// The sender.
     pub from: Mailbox,
-    /// The recipients.
     pub to: Vec<Mailbox>,
 }
 
@@ -270,7 +262,6 @@ pub enum SmtpTls {
 /// An account on an SMTP server.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SmtpLogin {
-    /// The user name.
     pub user: String,
     /// A file whose first line is the password.
     pub password_file: String,

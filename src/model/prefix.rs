@@ -1,4 +1,4 @@
-//! Networks, and how many leading bits of an address make its own.
+//! IP prefixes.
 
 use serde::{Deserialize, Serialize};
 use std::{
@@ -7,12 +7,12 @@ use std::{
     str::FromStr,
 };
 
-/// The prefix length of an address that stands for one machine: 32 or 128.
+/// The prefix length of a host address: 32 or 128.
 pub const fn host_prefix(address: &IpAddr) -> u8 {
     if address.is_ipv4() { 32 } else { 128 }
 }
 
-/// Whether two addresses are in one network with a prefix of so many bits.
+/// True if two addresses share their first `prefix` bits.
 pub fn is_one_network(one: IpAddr, other: IpAddr, prefix: u8) -> bool {
     match (one, other) {
         (IpAddr::V4(one), IpAddr::V4(other)) => (one.to_bits() ^ other.to_bits()).leading_zeros() >= u32::from(prefix),
@@ -21,22 +21,19 @@ pub fn is_one_network(one: IpAddr, other: IpAddr, prefix: u8) -> bool {
     }
 }
 
-/// A network.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct IpPrefix {
-    /// Its first address.
+    /// The network address.
     pub address: IpAddr,
-    /// How many leading bits its addresses have in common.
     pub length: u8,
 }
 
 impl IpPrefix {
-    /// The network that an address is in with a prefix of so many bits; `None`: there is no such prefix.
+    /// The network of `address`; `None` if `length` is too long for its family.
     pub fn of(address: IpAddr, length: u8) -> Option<Self> {
         (length <= host_prefix(&address)).then(|| Self { address: first_of(address, length), length })
     }
 
-    /// Whether an address is in it.
     pub fn contains(&self, address: IpAddr) -> bool {
         is_one_network(self.address, address, self.length)
     }
@@ -55,7 +52,7 @@ impl FromStr for IpPrefix {
         let text = if text == "default" { "0.0.0.0/0" } else { text };
         let wrong = || {
             let shown: String = text.chars().take(80).collect();
-            format!("`{shown}` is not a network like 10.2.0.0/16 or 2001:db8::/32, nor `default`")
+            format!("`{shown}` is not a network: expected something like 10.2.0.0/16 or 2001:db8::/32, or `default`")
         };
         let (address, length) = text.split_once('/').ok_or_else(wrong)?;
         let (address, length): (IpAddr, u8) = (address.parse().map_err(|_| wrong())?, length.parse().map_err(|_| wrong())?);
@@ -64,7 +61,7 @@ impl FromStr for IpPrefix {
         }
         let first = first_of(address, length);
         if first != address {
-            return Err(format!("{text} has bits of a machine in it: write {first}/{length}"));
+            return Err(format!("{text} has host bits set: write {first}/{length}"));
         }
         Ok(Self { address, length })
     }
@@ -87,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_network_has_the_addresses_of_its_prefix() {
+    fn prefix_contains_its_addresses() {
         let network = |address: &str, length| IpPrefix::of(address.parse().unwrap(), length);
         let has = |network: Option<IpPrefix>, address: &str| network.unwrap().contains(address.parse().unwrap());
         assert_eq!(network("10.0.1.7", 23).unwrap().to_string(), "10.0.0.0/23");
@@ -100,14 +97,14 @@ mod tests {
     }
 
     #[test]
-    fn a_network_is_written_with_its_first_address() {
+    fn prefix_with_host_bits_is_rejected() {
         for text in ["0.0.0.0/0", "10.2.0.0/16", "10.2.0.1/32", "::/0", "2001:db8::/32"] {
             assert_eq!(text.parse::<IpPrefix>().unwrap().to_string(), text);
         }
         assert_eq!("default".parse::<IpPrefix>().unwrap().to_string(), "0.0.0.0/0");
         assert!("10.2.0.1/16".parse::<IpPrefix>().unwrap_err().contains("write 10.2.0.0/16"));
         for bad in ["", "10.2.0.0", "10.2.0.0/33", "::/129", "a/8", "10.0.0.0/-1"] {
-            assert!(bad.parse::<IpPrefix>().is_err(), "{bad:?} was taken");
+            assert!(bad.parse::<IpPrefix>().is_err(), "{bad:?} was accepted");
         }
     }
 }

@@ -3,11 +3,12 @@
 use serde::{Deserialize, Serialize};
 use std::{fmt, str::FromStr, sync::Arc, time::Duration};
 
-/// Longest name of a scheduler or persistence engine (`IP_VS_SCHEDNAME_MAXLEN`, `IP_VS_PENAME_MAXLEN`, less the closing NUL).
+/// Longest scheduler or persistence engine name (`IP_VS_SCHEDNAME_MAXLEN` and
+/// `IP_VS_PENAME_MAXLEN`, without the NUL).
 const MAX_MODULE_NAME: usize = 15;
 
-/// An IPVS scheduler by its kernel name (`net/netfilter/ipvs/ip_vs_*.c`). As text, one that this version does not know is called by its module, `ip_vs_NAME`, so
-/// that a slip of the pen is told from it.
+/// An IPVS scheduler (`net/netfilter/ipvs/ip_vs_*.c`). Unknown schedulers must be written as their
+/// module name, `ip_vs_NAME`, so that typos are caught.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 #[expect(missing_docs, reason = "the variants are the kernel's own names, described in ipvsadm(8)")]
@@ -26,7 +27,7 @@ pub enum Scheduler {
     Fo,
     Ovf,
     Twos,
-    /// One of another kernel, by its kernel name.
+    /// A scheduler that this version does not know, by its kernel name.
     Other(Arc<str>),
 }
 
@@ -70,8 +71,9 @@ impl Scheduler {
         }
     }
 
-    /// Whether each server gets connections in proportion to its weight, whatever all weights are multiplied by. `lblc` and `ovf` take a weight for a number
-    /// of connections, `fo` for an order, `sh` and `mh` lead clients elsewhere when one changes, and the others have no use for it.
+    /// True if connections are spread in proportion to weight, so all weights can be scaled. `lblc`
+    /// and `ovf` treat a weight as a connection count, `fo` as a priority, `sh` and `mh` remap
+    /// clients when it changes, and the rest ignore it.
     pub const fn spreads_by_weight(&self) -> bool {
         match self {
             Scheduler::Wrr | Scheduler::Wlc | Scheduler::Sed | Scheduler::Nq | Scheduler::Twos => true,
@@ -80,8 +82,9 @@ impl Scheduler {
         }
     }
 
-    /// Whether it picks a server without a look at its weight, and then gives the client none if that is 0 (`ip_vs_sh_reassign` in
-    /// `net/netfilter/ipvs/ip_vs_sh.c`, `ip_vs_mh_get` in `ip_vs_mh.c`, `ip_vs_dh_schedule` in `ip_vs_dh.c`).
+    /// True if the scheduler picks a server regardless of weight and then rejects the client if
+    /// that weight is 0 (`ip_vs_sh_reassign`, `ip_vs_mh_get` and `ip_vs_dh_schedule` in the
+    /// kernel).
     pub const fn refuses_for_weight_0(&self, flags: SchedulerFlags) -> bool {
         /// `IP_VS_SVC_F_SCHED_SH_FALLBACK`, `IP_VS_SVC_F_SCHED_MH_FALLBACK`
         const FALLBACK: u8 = 1;
@@ -93,12 +96,11 @@ impl Scheduler {
         }
     }
 
-    /// The kernel module that has it.
     pub fn module(&self) -> String {
         format!("ip_vs_{}", self.kernel_name())
     }
 
-    /// The scheduler that the kernel calls so.
+    /// Parses a name as the kernel reports it.
     pub fn of_kernel(name: &str) -> Option<Self> {
         let known = Scheduler::ALL.into_iter().find(|scheduler| scheduler.kernel_name() == name);
         known.or_else(|| is_module_name(name).then(|| Scheduler::Other(name.into())))
@@ -123,7 +125,7 @@ impl FromStr for Scheduler {
             let known: Vec<&str> = Scheduler::ALL.iter().map(Scheduler::kernel_name).collect();
             let text: String = text.chars().take(80).collect();
             format!(
-                "`{text}` is not a scheduler: use one of {} (one of a newer kernel is called by its module: `ip_vs_NAME`)",
+                "`{text}` is not a scheduler: use one of {} (for a newer scheduler, give its module name: `ip_vs_NAME`)",
                 known.join(", ")
             )
         })
@@ -148,28 +150,28 @@ fn is_module_name(name: &str) -> bool {
     (1..=MAX_MODULE_NAME).contains(&name.len()) && name.chars().all(legal)
 }
 
-/// The three flags that a scheduler may give a meaning (`IP_VS_SVC_F_SCHED1` to `3`; `ipvsadm -b`), as bits 0 to 2.
+/// The scheduler-specific flags (`IP_VS_SVC_F_SCHED1` to `3`; `ipvsadm -b`), as bits 0 to 2.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 pub struct SchedulerFlags(u8);
 
-/// What `sh` and `mh` call theirs.
+/// Flag names of `sh` and `mh`.
 const NAMED: [&str; 2] = ["fallback", "port"];
 
 impl SchedulerFlags {
-    /// These bits, of which only the lowest three count.
+    /// Keeps the lowest three bits.
     pub const fn new(bits: u8) -> Self {
         Self(bits & 7)
     }
 
-    /// Bits 0 to 2.
     pub const fn bits(self) -> u8 {
         self.0
     }
 
-    /// Reads one flag: `sh-fallback`, `sh-port`, `mh-fallback`, `mh-port`, or by its number `flag-1` to `flag-3`.
+    /// Parses one flag: `sh-fallback`, `sh-port`, `mh-fallback`, `mh-port`, or `flag-1` to
+    /// `flag-3`.
     ///
     /// # Errors
-    /// There is none of that name for this scheduler.
+    /// The scheduler has no such flag.
     pub fn one(text: &str, scheduler: &Scheduler) -> Result<Self, String> {
         let numbered = ["flag-1", "flag-2", "flag-3"].iter().position(|flag| *flag == text);
         let named = || Self::names(scheduler).iter().position(|flag| flag == text);
@@ -184,7 +186,7 @@ impl SchedulerFlags {
         }
     }
 
-    /// Each flag as ipvsadm writes it for this scheduler.
+    /// The flag names that ipvsadm prints for this scheduler.
     pub fn texts(self, scheduler: &Scheduler) -> Vec<String> {
         let names = Self::names(scheduler);
         let text = |bit: usize| names.get(bit).cloned().unwrap_or_else(|| format!("flag-{}", bit + 1));
@@ -206,16 +208,16 @@ impl std::ops::BitOr for SchedulerFlags {
     }
 }
 
-/// A client comes to the same server again (`ipvsadm -p`).
+/// Sends a returning client to the same server (`ipvsadm -p`).
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Persistence {
-    /// For so long after its last connection has ended, in whole seconds.
+    /// Counted from the end of the client's last connection, in whole seconds.
     pub timeout: Duration,
-    /// All IPv4 clients of a network with this prefix length are one (`ipvsadm -M`); 32: each is one.
+    /// IPv4 clients within this prefix length count as one (`ipvsadm -M`).
     pub ipv4_prefix: u8,
-    /// The same for IPv6; 128: each is one.
+    /// IPv6 clients within this prefix length count as one.
     pub ipv6_prefix: u8,
-    /// What else tells clients apart (`ipvsadm --pe`): `sip` for the call-id.
+    /// Identifies clients by payload (`ipvsadm --pe`): `sip` uses the Call-ID.
     pub engine: Option<PersistenceEngine>,
 }
 
@@ -229,17 +231,16 @@ impl fmt::Display for Persistence {
     }
 }
 
-/// A persistence engine by its kernel name (`net/netfilter/ipvs/ip_vs_pe_*.c`). As text, one that this version does not know is called by its module,
-/// `ip_vs_pe_NAME`.
+/// A persistence engine (`net/netfilter/ipvs/ip_vs_pe_*.c`). Unknown engines must be written as
+/// their module name, `ip_vs_pe_NAME`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct PersistenceEngine(Arc<str>);
 
 impl PersistenceEngine {
-    /// The kernel modules of those that Linux has.
+    /// The modules of all engines in mainline Linux.
     pub const MODULES: [&str; 1] = ["ip_vs_pe_sip"];
 
-    /// Its kernel module.
     pub fn module(&self) -> String {
         format!("ip_vs_pe_{}", self.0)
     }
@@ -249,7 +250,7 @@ impl PersistenceEngine {
         &self.0
     }
 
-    /// The engine that the kernel calls so.
+    /// Parses a name as the kernel reports it.
     pub fn of_kernel(name: &str) -> Option<Self> {
         is_module_name(name).then(|| Self(name.into()))
     }
@@ -268,7 +269,7 @@ impl FromStr for PersistenceEngine {
         name.and_then(Self::of_kernel).ok_or_else(|| {
             let text: String = text.chars().take(80).collect();
             format!(
-                "`{text}` is not a persistence engine: use sip (one of a newer kernel is called by its module: `ip_vs_pe_NAME`)"
+                "`{text}` is not a persistence engine: use sip (for a newer engine, give its module name: `ip_vs_pe_NAME`)"
             )
         })
     }
@@ -292,7 +293,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_scheduler_reads_back_and_one_of_another_kernel_is_called_by_its_module() {
+    fn schedulers_round_trip() {
         let other = Scheduler::of_kernel("maglev2").unwrap();
         for scheduler in Scheduler::ALL.into_iter().chain([other.clone()]) {
             assert_eq!(scheduler.to_string().parse(), Ok(scheduler.clone()));
@@ -302,11 +303,11 @@ mod tests {
         for bad in ["wlcc", "ip_vs_", "ip_vs_a-name-of-17-byt", "ip_vs_RR", ""] {
             assert!(bad.parse::<Scheduler>().is_err(), "{bad}");
         }
-        assert_eq!("ip_vs_wlc".parse(), Ok(Scheduler::Wlc), "one name for each");
+        assert_eq!("ip_vs_wlc".parse(), Ok(Scheduler::Wlc), "a module name maps to the known scheduler");
     }
 
     #[test]
-    fn flags_are_called_as_ipvsadm_calls_them() {
+    fn flag_names_match_ipvsadm() {
         let flag = |text| SchedulerFlags::one(text, &Scheduler::Sh);
         let both = flag("sh-fallback").unwrap() | flag("flag-3").unwrap();
         assert_eq!((both.bits(), both.texts(&Scheduler::Sh)), (5, vec!["sh-fallback".to_owned(), "flag-3".to_owned()]));
@@ -317,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn an_engine_is_sip_or_called_by_its_module() {
+    fn engine_is_sip_or_a_module_name() {
         let engine: PersistenceEngine = "sip".parse().unwrap();
         assert_eq!((engine.to_string().as_str(), engine.kernel_name()), ("sip", "sip"));
         assert_eq!("ip_vs_pe_dns".parse::<PersistenceEngine>().unwrap().kernel_name(), "dns");

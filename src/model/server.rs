@@ -13,34 +13,31 @@ use std::net::IpAddr;
 #[serde(transparent)]
 pub struct Weight(pub u16);
 
-/// One machine that answers a service's requests.
+/// A backend of a service.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RealServer {
-    /// Its name within the service.
+    /// Unique within the service.
     pub name: ServerName,
-    /// Its address, by which it is also matched to a member.
+    /// Also used to match the server to a cluster member.
     pub address: IpAddr,
-    /// The member that it is, where that is not told by its address.
+    /// The member that runs this server, if the address does not identify it.
     pub node: Option<NodeName>,
-    /// Its port; `None`: that which the client asked for. Only address translation can change a port.
+    /// `None` keeps the client's destination port. Only NAT can change it.
     pub port: Option<u16>,
-    /// Its share of new connections while it is in.
     pub weight: Weight,
-    /// How packets reach it.
     pub forward: ForwardMethod,
-    /// When it gets no new connections.
     pub thresholds: Thresholds,
-    /// No agent runs there: it counts as ready.
+    /// No agent runs on the server, so it always counts as ready.
     pub agentless: bool,
-    /// Its own checks, in place of those of its service; empty: it has none.
+    /// If not empty, these replace the service's checks.
     pub checks: Vec<Check>,
 }
 
 impl RealServer {
-    /// One that answers in place of all others: nobody checks it, and no agent makes it ready.
+    /// A sorry server: unchecked and agentless.
     pub fn sorry(address: IpAddr, port: Option<u16>, forward: ForwardMethod) -> Self {
         Self {
-            name: "sorry-server".parse().expect("it is a name"),
+            name: "sorry-server".parse().expect("valid name"),
             address,
             node: None,
             port,
@@ -52,17 +49,16 @@ impl RealServer {
         }
     }
 
-    /// Whether packets for `vip` reach it.
     pub const fn is_reached_for(&self, vip: &IpAddr) -> bool {
         self.forward.leads(vip, &self.address)
     }
 }
 
-/// Between which numbers of connections a real server gets new ones.
+/// Connection limits of a real server.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 pub struct Thresholds {
-    /// None any more from so many on (`ipvsadm -x`); 0: no limit.
+    /// At this many connections the server gets no new ones (`ipvsadm -x`). 0 means no limit.
     pub upper: u32,
-    /// Again below so many (`ipvsadm -y`); 0: below three quarters of the upper one.
+    /// New connections resume below this count (`ipvsadm -y`). 0 means three quarters of `upper`.
     pub lower: u32,
 }

@@ -1,4 +1,4 @@
-//! Tables that take no more memory than what is in them needs.
+//! Densely packed `BTreeMap`s.
 
 use serde::{
     Deserialize, Deserializer,
@@ -6,12 +6,12 @@ use serde::{
 };
 use std::{collections::BTreeMap, fmt, marker::PhantomData, mem::take};
 
-/// Makes a table anew from all that is in it. Who puts entries in one by one, in order, leaves half of the room in its nodes empty.
+/// Rebuilds a map in bulk. Inserting sorted entries one at a time leaves its nodes half empty.
 pub fn fill<T: Default + IntoIterator + FromIterator<T::Item>>(table: &mut T) {
     *table = take(table).into_iter().collect();
 }
 
-/// Reads a table that has no empty room, for `#[serde(deserialize_with)]`.
+/// Deserialises a densely packed map, for `#[serde(deserialize_with)]`.
 ///
 /// # Errors
 /// Those of the deserializer.
@@ -31,7 +31,7 @@ impl<'de, K: Deserialize<'de> + Ord, V: Deserialize<'de>> Visitor<'de> for Entri
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut entries: A) -> Result<Self::Value, A::Error> {
-        // Room is made for what comes, not for what is announced.
+        // Do not preallocate from the untrusted size hint.
         let mut read = Vec::new();
         while let Some(entry) = entries.next_entry()? {
             read.push(entry);
@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_table_is_the_same_however_it_was_made() {
+    fn packing_preserves_contents() {
         #[derive(Deserialize)]
         struct Read(#[serde(deserialize_with = "read_full")] BTreeMap<String, u32>);
         let mut table = BTreeMap::new();
@@ -56,7 +56,7 @@ mod tests {
         let before = table.clone();
         fill(&mut table);
         assert_eq!((&table, serde_json::from_str::<Read>(&text).unwrap().0), (&before, before.clone()));
-        // What is written twice counts as it was written last.
+        // The last duplicate wins.
         assert_eq!(serde_json::from_str::<Read>(r#"{"a": 1, "a": 2}"#).unwrap().0, BTreeMap::from([("a".to_owned(), 2)]));
         assert!(serde_json::from_str::<Read>("[1]").is_err());
     }

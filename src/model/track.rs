@@ -1,4 +1,4 @@
-//! Tracks: what else a node watches on itself, and how much less fit its director is to hold VIPs while it fails.
+//! Tracks: local resources that a node monitors, and whose failure lowers its fitness.
 
 use super::{
     check::process::ProcessCheck,
@@ -6,72 +6,61 @@ use super::{
 };
 use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
-/// One thing that a node watches, by its own agent.toml.
+/// A `[[track]]` table of agent.toml.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Track {
-    /// Its name on this node.
     pub name: TrackName,
-    /// What is looked at.
     pub kind: TrackKind,
-    /// From one look to the next.
     pub interval: Duration,
-    /// A look that takes longer has failed.
     pub timeout: Duration,
-    /// Failures in a row until it counts as failing.
+    /// Consecutive failures before the track fails.
     pub fall: u8,
-    /// Successes in a row until it counts as passing again.
+    /// Consecutive successes before the track recovers.
     pub rise: u8,
-    /// What the fitness loses while it fails, whatever the sign; `None`: all but the last resort. A number in a file is multiplied by it. For groups that are held by
-    /// VRRP it is what keepalived.conf(5) has it to be: a part of the priority.
+    /// Subtracted from the fitness while the track fails, ignoring the sign; `None` makes the
+    /// director a last resort. A number in a tracked file is multiplied by it. For VRRP groups it
+    /// adjusts the priority, as in keepalived.conf(5).
     pub weight: Option<i16>,
-    /// It fails when a look at it succeeds, and the weight has the other sign, as keepalived.conf(5) has it.
+    /// Inverts the result and the sign of the weight, as in keepalived.conf(5).
     pub reverse: bool,
-    /// The VIP groups that it concerns; none: all.
+    /// The affected VIP groups; empty means all.
     pub vips: BTreeSet<VipName>,
 }
 
 impl Track {
-    /// The weight with the sign that it counts with.
+    /// The weight after applying `reverse`.
     pub fn signed_weight(&self) -> Option<i64> {
         self.weight.map(|weight| if self.reverse { -i64::from(weight) } else { weight.into() })
     }
 
-    /// Whether it has to do with a group.
     pub fn concerns(&self, group: &VipName) -> bool {
         self.vips.is_empty() || self.vips.iter().any(|named| named.matches(group))
     }
 }
 
-/// What a track looks at.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum TrackKind {
-    /// A script that ends with 0, run as check scripts are.
+    /// A script that must exit with 0. It runs like a check script.
     Script {
-        /// The name of its file in the directory of `[scripts]`.
+        /// File name within the `[scripts]` directory.
         script: ScriptName,
-        /// Its arguments.
         args: Vec<String>,
     },
-    /// A file.
     File {
-        /// Where it is.
         path: PathBuf,
-        /// What it should be.
         expects: FileExpectation,
     },
-    /// A network interface that has a carrier.
+    /// A network interface that must have a carrier.
     Interface(String),
-    /// A process that runs on this node.
+    /// A local process that must be running.
     Process(ProcessCheck),
 }
 
-/// What a track wants of a file.
+/// The healthy state of a tracked file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FileExpectation {
-    /// It holds a whole number, 0 if nothing is wrong. One that is not there is taken for 0.
+    /// The file holds an integer, where 0 is healthy. A missing file counts as 0.
     Number,
-    /// It is there.
     Present,
-    /// It is not there.
     Absent,
 }

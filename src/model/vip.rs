@@ -1,4 +1,4 @@
-//! VIP groups, timing profiles, and what a node's guard says of its holding.
+//! VIP groups, timing profiles, and the ownership state that the guard reports.
 
 use super::{
     mac::Mac,
@@ -19,51 +19,48 @@ use std::{
 /// Virtual IP addresses that one director holds together.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct VipGroup {
-    /// Its name.
     pub name: VipName,
-    /// Its addresses. Without any, it has a holder and nothing in a kernel: its holder's scripts do what is to be done.
+    /// May be empty: the group then has a holder but no kernel state, and only triggers notify
+    /// scripts.
     pub addresses: BTreeSet<IpAddr>,
-    /// The interface on which directors put the addresses; empty where there are none.
+    /// The default interface for the addresses; empty if there are none.
     pub interface: String,
-    /// Those of the addresses that go on another interface than that, and which.
+    /// Addresses that go on a different interface.
     #[serde(default)]
     pub elsewhere: BTreeMap<IpAddr, String>,
-    /// What directors do while no majority of the voters answers them.
     #[serde(default)]
     pub on_quorum_loss: OnQuorumLoss,
-    /// Who holds it is found by VRRP, as this says; `None`: by a lease.
+    /// If set, VRRP elects the holder instead of a lease.
     #[serde(default)]
     pub vrrp: Option<VrrpInstance>,
-    /// What its holder has besides the addresses.
+    /// Routes and rules that the holder installs with the addresses.
     #[serde(default)]
     pub routing: VipRouting,
-    /// Which directors hold it, where it is held by a lease.
+    /// Placement of a leased group.
     #[serde(default)]
     pub preference: Preference,
 }
 
 impl VipGroup {
-    /// The interface on which directors put one of its addresses.
     pub fn interface_of(&self, address: IpAddr) -> &str {
         self.elsewhere.get(&address).unwrap_or(&self.interface)
     }
 
-    /// Its addresses, each with its interface.
+    /// Each address with its interface.
     pub fn places(&self) -> impl Iterator<Item = (&str, IpAddr)> {
         self.addresses.iter().map(|address| (self.interface_of(*address), *address))
     }
 
-    /// Its addresses on one interface.
     pub fn addresses_on(&self, interface: &str) -> impl Iterator<Item = IpAddr> {
         self.places().filter(move |(on, _)| *on == interface).map(|(_, address)| address)
     }
 
-    /// The interfaces on which it has addresses.
     pub fn interfaces(&self) -> BTreeSet<&str> {
         self.places().map(|(interface, _)| interface).collect()
     }
 
-    /// The Ethernet address, whoever holds it, of those addresses on its own interface that are of the advertised family; `None`: that of the holder's interface.
+    /// The virtual MAC for addresses of the advertised family on the group's default interface;
+    /// `None` if they use the holder's own MAC.
     pub fn virtual_mac(&self) -> Option<Mac> {
         let instance = self.vrrp.as_ref().filter(|instance| instance.virtual_mac)?;
         let is_elsewhere = |address: &IpAddr| self.elsewhere.contains_key(address);
@@ -72,7 +69,7 @@ impl VipGroup {
         self.addresses.iter().any(has_it).then(|| instance.mac(advertised.is_ipv4()))
     }
 
-    /// The same group where interfaces are called otherwise.
+    /// Returns a copy with interface names mapped by `rename`.
     pub fn with_interfaces(&self, called: impl Fn(&str) -> String) -> Self {
         let elsewhere = self.elsewhere.iter().map(|(address, interface)| (*address, called(interface))).collect();
         let mut group = Self { interface: called(&self.interface), elsewhere, ..self.clone() };
@@ -82,7 +79,7 @@ impl VipGroup {
     }
 }
 
-/// An address of a group for people: with its interface where that is not the group's own.
+/// Formats an address, with its interface if that is not the group's default.
 pub fn placed(address: &IpAddr, elsewhere: &BTreeMap<IpAddr, String>) -> String {
     match elsewhere.get(address) {
         Some(interface) => format!("{address} on {interface}"),
@@ -90,14 +87,14 @@ pub fn placed(address: &IpAddr, elsewhere: &BTreeMap<IpAddr, String>) -> String 
     }
 }
 
-/// What a director does with a VIP group while no majority of the voters answers it, so that it gets no lease.
+/// A director's behaviour when no majority of voters responds, so that it cannot get a lease.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum OnQuorumLoss {
-    /// Directors agree without the voters, as VRRP routers do, and one of those that hear each other holds the group.
+    /// Directors that can reach each other elect a holder without the voters, as VRRP routers do.
     #[default]
     Fallback,
-    /// Nobody holds it.
+    /// No director holds the group.
     Release,
 }
 
@@ -110,22 +107,23 @@ impl fmt::Display for OnQuorumLoss {
     }
 }
 
-/// The timing profile of a cluster: lease duration, and the rhythm of gossip and Raft. All nodes have the same.
+/// The cluster-wide timing profile: lease duration and the gossip and Raft intervals.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum TimingProfile {
-    /// Lease of 100 ms, for one switch without other load, and machines that do nothing else.
+    /// 100 ms lease, for dedicated machines on one lightly loaded switch.
     Fast,
-    /// Lease of 300 ms, for one site.
+    /// 300 ms lease, for one site.
     #[default]
     Lan,
-    /// Lease of 2 s, for several sites.
+    /// 2 s lease, for several sites.
     Wan,
 }
 
 impl TimingProfile {
-    /// Lease duration that a holder asks for, and the longest that a voter grants (docs/lease.md, "Times": `ttl`, `ttl_max`). The cluster has one
-    /// profile, fixed at `init`, so that a voter's quiet time after a restart covers any promise it may have forgotten.
+    /// The lease duration that a holder requests, and the longest that a voter grants
+    /// (docs/internals/lease.md). The profile is fixed at `init`, so a voter's quiet period after a
+    /// restart covers any promise that it has forgotten.
     pub const fn ttl(self) -> Duration {
         match self {
             TimingProfile::Fast => Duration::from_millis(100),
@@ -164,49 +162,47 @@ impl FromStr for TimingProfile {
     }
 }
 
-/// Whether this node holds a VIP group, as its guard says. The worker knows nothing else of the lease.
+/// This node's state for a VIP group, as reported by the guard. The worker knows nothing else about
+/// the lease.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Holding {
-    /// The VIP is on this node's interface.
+    /// Held under a lease.
     Held {
-        /// How often the group has changed hands; a label for people.
+        /// Counts changes of holder. For display only.
         epoch: u64,
-        /// When this node took it, in Unix milliseconds; a label for people.
+        /// Acquisition time in Unix milliseconds, for display only.
         since_unix_ms: u64,
     },
-    /// The VIP is on this node's interface without a lease: no majority of the voters answers, and this director holds it by fallback.
+    /// Held in fallback mode, without a lease, because no majority of voters responds.
     Fallback {
-        /// When this node took it, in Unix milliseconds; a label for people.
+        /// Acquisition time in Unix milliseconds, for display only.
         since_unix_ms: u64,
     },
-    /// The VIP is on this node's interface because its virtual router is MASTER.
+    /// Held as VRRP MASTER.
     Master {
-        /// When this node took it, in Unix milliseconds; a label for people.
+        /// Acquisition time in Unix milliseconds, for display only.
         since_unix_ms: u64,
-        /// Its VRRP priority.
         priority: u8,
-        /// How often it has found a MASTER of lower priority beside it; only this node knows.
+        /// Number of times a second MASTER with lower priority was detected. Known only locally.
         rivals: u32,
     },
-    /// The VIP is not on this node's interface, and its virtual router is BACKUP.
+    /// Not held; the virtual router is BACKUP.
     Backup {
-        /// Its VRRP priority.
         priority: u8,
-        /// Whose advertisements it hears; `None`: nobody's.
+        /// The source of the advertisements being received, if any.
         master: Option<IpAddr>,
     },
-    /// The VIP is not on this node's interface.
     NotHeld,
 }
 
 impl Holding {
-    /// Whether the VIP is on this node's interface, by a lease or without.
+    /// True if the VIP is configured on this node, with or without a lease.
     pub const fn is_held(&self) -> bool {
         matches!(self, Holding::Held { .. } | Holding::Fallback { .. } | Holding::Master { .. })
     }
 
-    /// The epoch of the lease by which it is held, if it is.
+    /// The lease epoch, if held under a lease.
     pub const fn epoch(&self) -> Option<u64> {
         match self {
             Holding::Held { epoch, .. } => Some(*epoch),
@@ -215,8 +211,9 @@ impl Holding {
     }
 }
 
-/// For each VIP group that the guard knows of, whether this node holds it.
+/// This node's state for each VIP group that the guard knows.
 pub type Ownership = BTreeMap<VipName, Holding>;
 
-/// For each VIP group that this node cannot take, why not, in one line. A group that is absent can be taken, or is held.
+/// A one-line reason for each VIP group that this node cannot acquire. Absent groups are held or
+/// can be acquired.
 pub type Obstacles = BTreeMap<VipName, String>;

@@ -32,7 +32,7 @@ pub struct VipProbeReport {
 pub struct GroupProbes {
     /// The director that the probes went through.
     pub holder: NodeName,
-    /// Tells this holding from an earlier one of the same director.
+    /// Distinguishes this period of ownership from an earlier one of the same director.
     pub tenure: u64,
     /// A hash of the list of services that `passing` refers to.
     pub roster: u64,
@@ -46,7 +46,6 @@ pub struct GroupProbes {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Working {
-    /// None.
     Nothing,
     /// Less than half.
     Few,
@@ -59,7 +58,6 @@ pub enum Working {
 pub struct ProbeFailure {
     /// The VIP and port.
     pub address: SocketAddr,
-    /// The probe's protocol.
     pub protocol: Protocol,
     /// The prober's address.
     pub source: IpAddr,

@@ -1,4 +1,4 @@
-//! How the directors of a VIP group agree by VRRP who holds it, in the words of keepalived.conf(5), and which priority each has.
+//! VRRP settings of a VIP group, in keepalived.conf(5)'s terms, and each director's priority.
 
 use super::{
     duration::DurationText,
@@ -15,72 +15,77 @@ use std::{
     time::Duration,
 };
 
-/// The first director of a group has this priority by default, the next ones [`STEP`] less each.
+/// Default priority of a group's first director. Each further one gets [`PRIORITY_STEP`] less.
 const FIRST: u8 = 150;
 const STEP: u8 = 10;
-/// A director that is less fit than others has a lower priority than this, so that a fitter one takes over whatever priorities they were given.
+/// A degraded director's priority stays below this, so a healthy one takes over regardless of the
+/// configured priorities.
 const LESS_FIT: u8 = 50;
-/// The priority of the one router whose own addresses the virtual ones are (RFC 9568 §5.2.4): it is MASTER whenever it takes part.
+/// The priority of the address owner (RFC 9568 §5.2.4), which is MASTER whenever it participates.
 pub const OWNER: u8 = 255;
 
 /// The virtual router that holds a VIP group (RFC 9568, RFC 3768).
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct VrrpInstance {
-    /// The virtual router id, 1 to 255: the same on all routers that share the addresses, and on no others of the network.
+    /// The virtual router ID, 1 to 255. Unique to this virtual router on the LAN.
     pub vrid: u8,
-    /// Version, and what is particular to it.
     pub protocol: VrrpProtocol,
-    /// The time between two advertisements.
+    /// The advertisement interval.
     pub interval: Duration,
-    /// The priorities of single directors, 1 to 254, or 255 of one that owns the addresses. The others have one by their place.
+    /// Explicit priorities: 1 to 254, or 255 for the address owner. Other directors get one by
+    /// rank.
     pub priorities: BTreeMap<NodeName, u8>,
-    /// Whether a director takes the group from a router of lower priority.
+    /// Take the group from a router of lower priority.
     pub preempt: bool,
-    /// For how long a director leaves the group to such a router.
+    /// Time to wait before preempting.
     pub preempt_delay: Duration,
-    /// Groups with the same name are all on one director, or on none (`vrrp_sync_group` of keepalived.conf(5)).
+    /// Groups with the same name are all on one director or on none (`vrrp_sync_group` in
+    /// keepalived.conf(5)).
     pub sync: Option<SyncName>,
-    /// The routers to which advertisements go, instead of to all of the network.
+    /// Unicast peers. If empty, advertisements are multicast.
     pub peers: BTreeSet<IpAddr>,
-    /// Over IPv6, the link-local address that advertisements have as their first one; `None`: they have the group's alone, as with many a keepalived.
+    /// The link-local address listed first in IPv6 advertisements. If `None`, only the group's
+    /// addresses are listed, as in many keepalived setups.
     pub link_local: Option<Ipv6Addr>,
-    /// The addresses of the group that are not advertised (`virtual_ipaddress_excluded`); `None`: those on another interface than the group's own.
+    /// Addresses that are not advertised (`virtual_ipaddress_excluded`). Defaults to those not on
+    /// the group's main interface.
     pub excluded: Option<BTreeSet<IpAddr>>,
-    /// Whether the MASTER itself takes packets for the addresses, besides what IPVS forwards (`Accept_Mode`, RFC 9568 §6.1).
+    /// The MASTER accepts packets for the addresses locally, besides those that IPVS forwards
+    /// (`Accept_Mode`, RFC 9568 §6.1).
     pub accept: bool,
-    /// The addresses have the virtual router's Ethernet address, whichever director holds them (`use_vmac` and `vmac_xmit_base` of keepalived.conf(5)).
+    /// Use the virtual router's MAC address (`use_vmac` and `vmac_xmit_base` in
+    /// keepalived.conf(5)).
     pub virtual_mac: bool,
-    /// By what advertisements are signed; `None`: they are not.
+    /// Signing of advertisements.
     pub hmac: Option<VrrpHmac>,
 }
 
-/// A version of the protocol.
+/// The VRRP version with its version-specific settings.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum VrrpProtocol {
     /// RFC 3768.
     V2 {
-        /// `auth_pass`, 1 to 8 characters. Everybody on the network can read it.
+        /// `auth_pass`, 1 to 8 characters, sent in clear text.
         password: Option<String>,
     },
     /// RFC 9568.
     V3 {
-        /// Over IPv4.
+        /// Applies to IPv4 only.
         checksum: VrrpChecksum,
     },
 }
 
-/// What the checksums of version 3 cover over IPv4. Both are understood; this is what is sent.
+/// The checksum variant sent by VRRPv3 over IPv4. Both are accepted on receipt.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub enum VrrpChecksum {
-    /// The message and the IP addresses, as keepalived and FRR do.
+    /// Includes the IP pseudo-header, as keepalived and FRR do.
     #[default]
     PseudoHeader,
-    /// The message.
     MessageOnly,
 }
 
 impl VrrpInstance {
-    /// With this id, and otherwise as keepalived has it by default, in version 3.
+    /// A VRRPv3 instance with keepalived's defaults.
     pub fn new(vrid: u8) -> Self {
         Self {
             vrid,
@@ -99,22 +104,23 @@ impl VrrpInstance {
         }
     }
 
-    /// Whether an address of the group is advertised. `is_elsewhere`: it is on another interface than the group's own.
+    /// True if `address` is advertised. `is_elsewhere` means that it is not on the group's main
+    /// interface.
     pub fn advertises(&self, address: &IpAddr, is_elsewhere: bool) -> bool {
         self.excluded.as_ref().map_or(!is_elsewhere, |excluded| !excluded.contains(address))
     }
 
-    /// The directors that own the addresses, of which there can be but one.
+    /// Directors with the owner priority. A valid configuration has at most one.
     pub fn owners(&self) -> impl Iterator<Item = &NodeName> {
         self.priorities.iter().filter(|(_, priority)| **priority == OWNER).map(|(node, _)| node)
     }
 
-    /// The virtual router's Ethernet address (RFC 9568 §7.3).
+    /// The virtual router's MAC address (RFC 9568 §7.3).
     pub fn mac(&self, is_ipv4: bool) -> Mac {
         Mac([0, 0, 0x5e, 0, if is_ipv4 { 1 } else { 2 }, self.vrid])
     }
 
-    /// The priorities of a group's directors, the best by default first: of `me`, and what it has at most while it is less fit.
+    /// The priority of `me`. `directors` is in default rank order, best first.
     pub fn priority_of(&self, me: &NodeName, directors: &[&NodeName]) -> VrrpPriority {
         let of = |(place, director): (usize, &&NodeName)| {
             let by_place = FIRST.saturating_sub(STEP.saturating_mul(u8::try_from(place).unwrap_or(u8::MAX))).max(STEP);
@@ -130,31 +136,31 @@ impl VrrpInstance {
 /// The priority of one director for one group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct VrrpPriority {
-    /// While nothing speaks against it.
+    /// The priority while healthy.
     pub well: u8,
-    /// The highest that it has otherwise: no director that is well has so low a one.
+    /// The maximum while degraded, lower than that of any healthy director.
     pub less_fit: u8,
 }
 
 impl VrrpPriority {
-    /// Whether it is that of the router that owns the addresses, which nothing lowers.
+    /// True for the address owner, whose priority is never lowered.
     pub fn is_owner(self) -> bool {
         self.well == OWNER
     }
 
-    /// With what the director's tracks add to it, within 1 to 254.
+    /// Adds the track weights, clamped to 1 to 254.
     pub fn with_tracks(self, added: i64) -> Self {
         let well = i64::from(self.well).saturating_add(added).clamp(1, i64::from(OWNER) - 1);
-        if self.is_owner() { self } else { Self { well: u8::try_from(well).expect("it is within 1 to 254"), ..self } }
+        if self.is_owner() { self } else { Self { well: u8::try_from(well).expect("clamped to 1..=254"), ..self } }
     }
 
-    /// What it is for a director that is so fit.
+    /// The effective priority at a given fitness.
     pub fn at(self, fitness: Fitness) -> u8 {
         if fitness >= Fitness::WELL || self.is_owner() {
             return self.well;
         }
         let share = u32::from(self.less_fit) * u32::from(fitness.0) / u32::from(Fitness::WELL.0);
-        // Its tracks may have left it less than that.
+        // Tracks may already have lowered the priority below that.
         u8::try_from(share).unwrap_or(self.less_fit).min(self.well).max(1)
     }
 }
@@ -184,18 +190,18 @@ impl fmt::Display for VrrpInstance {
         if !preempt_delay.is_zero() {
             write!(f, ", preemption after {}", DurationText(*preempt_delay))?;
         }
-        sync.iter().try_for_each(|sync| write!(f, ", together with all of {sync}"))?;
-        peers.iter().try_for_each(|peer| write!(f, ", to {peer}"))?;
-        link_local.iter().try_for_each(|address| write!(f, ", as {address}"))?;
+        sync.iter().try_for_each(|sync| write!(f, ", sync group {sync}"))?;
+        peers.iter().try_for_each(|peer| write!(f, ", peer {peer}"))?;
+        link_local.iter().try_for_each(|address| write!(f, ", link-local {address}"))?;
         if excluded.as_ref().is_some_and(BTreeSet::is_empty) {
-            f.write_str(", with all addresses")?;
+            f.write_str(", advertising all addresses")?;
         }
-        excluded.iter().flatten().try_for_each(|address| write!(f, ", without {address}"))?;
+        excluded.iter().flatten().try_for_each(|address| write!(f, ", excluding {address}"))?;
         if !accept {
-            f.write_str(", taking packets for IPVS alone")?;
+            f.write_str(", accept off")?;
         }
         if *virtual_mac {
-            f.write_str(", with its own MAC address")?;
+            f.write_str(", virtual MAC")?;
         }
         hmac.iter().try_for_each(|hmac| write!(f, ", {hmac}"))
     }
@@ -205,11 +211,11 @@ impl fmt::Display for VrrpProtocol {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             VrrpProtocol::V2 { password: None } => f.write_str("version 2"),
-            // It is no secret: each advertisement shows it.
+            // Not a secret: every advertisement carries it in clear text.
             VrrpProtocol::V2 { password: Some(password) } => write!(f, "version 2 with password {password:?}"),
             VrrpProtocol::V3 { checksum: VrrpChecksum::PseudoHeader } => f.write_str("version 3"),
             VrrpProtocol::V3 { checksum: VrrpChecksum::MessageOnly } => {
-                f.write_str("version 3 with checksums of the message only")
+                f.write_str("version 3 with message-only checksums")
             }
         }
     }
@@ -230,20 +236,20 @@ mod tests {
     }
 
     #[test]
-    fn a_virtual_router_has_an_ethernet_address_for_each_family() {
+    fn virtual_mac_depends_on_family() {
         let of = |is_ipv4| VrrpInstance::new(51).mac(is_ipv4).to_string();
         assert_eq!([true, false].map(of), ["00:00:5e:00:01:33", "00:00:5e:00:02:33"]);
     }
 
     #[test]
-    fn directors_have_priorities_by_their_place_unless_they_are_named() {
+    fn default_priorities_follow_rank() {
         let found = |priorities: &[(&str, u8)]| ["d1", "d2", "d3"].map(|me| priority(&instance(priorities), me).well);
         assert_eq!(found(&[]), [130, 150, 140]);
         assert_eq!(found(&[("d1", 200), ("d3", 7)]), [200, 150, 7]);
     }
 
     #[test]
-    fn a_director_that_is_less_fit_has_a_lower_priority_than_any_that_is_well() {
+    fn degraded_priority_is_below_any_healthy_one() {
         let d1 = priority(&instance(&[]), "d1");
         assert_eq!([1000, 999, 500, 1].map(|fitness| d1.at(Fitness(fitness))), [130, 48, 24, 1]);
         let d1 = priority(&instance(&[("d2", 3), ("d1", 254)]), "d1");
@@ -251,17 +257,17 @@ mod tests {
     }
 
     #[test]
-    fn tracks_add_to_a_priority_as_keepalived_has_it_and_an_owner_keeps_its_own() {
+    fn tracks_adjust_priority_except_for_owner() {
         let d2 = priority(&instance(&[]), "d2");
         assert_eq!([-10, 0, 30, -500, 500, i64::MIN].map(|added| d2.with_tracks(added).well), [140, 150, 180, 1, 254, 1]);
-        assert_eq!(d2.with_tracks(-140).at(Fitness(999)), 10, "a director that is less fit has no more than one that is well");
+        assert_eq!(d2.with_tracks(-140).at(Fitness(999)), 10, "degraded priority must not exceed the healthy one");
         let owner = priority(&instance(&[("d1", 255)]), "d1");
         assert!(owner.is_owner() && !d2.is_owner());
         assert_eq!((owner.with_tracks(-10), owner.at(Fitness(1))), (owner, 255));
     }
 
     #[test]
-    fn addresses_elsewhere_are_not_advertised_unless_the_list_of_the_others_says_so() {
+    fn other_interfaces_are_excluded_by_default() {
         let [one, other]: [IpAddr; 2] = ["10.0.0.100", "2001:db8::100"].map(|address| address.parse().unwrap());
         let advertised = |excluded: Option<BTreeSet<IpAddr>>| {
             let instance = VrrpInstance { excluded, ..VrrpInstance::new(51) };

@@ -1,4 +1,4 @@
-//! By which keys the advertisements of a virtual router are signed, in the words of `auth_hmac` of keepalived.conf(5).
+//! Signing of VRRP advertisements (`auth_hmac` in keepalived.conf(5)).
 
 use super::duration::DurationText;
 use ring::digest::{SHA256, digest};
@@ -6,34 +6,33 @@ use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt, ops::RangeInclusive, time::Duration};
 use zeroize::Zeroizing;
 
-/// How the advertisements of a virtual router are signed, and which ones are believed.
+/// How advertisements are signed, and which ones are accepted.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct VrrpHmac {
-    /// By id, 1 to 255. A signature names the id of its key.
+    /// Keys by ID, 1 to 255. A signature carries the ID of its key.
     pub keys: BTreeMap<u8, VrrpKey>,
-    /// The id of the key by which directors sign.
+    /// The ID of the signing key.
     pub active_key: u8,
-    /// How far the routers have come with signing.
     pub mode: VrrpHmacMode,
-    /// By how much the clocks of two routers may differ, in whole seconds; `None`: clocks do not count (`anti_replay monotonic`).
+    /// Tolerated clock skew in whole seconds; `None` ignores clocks (`anti_replay monotonic`).
     pub time_window: Option<Duration>,
 }
 
 impl VrrpHmac {
-    /// Leaves out the keys, for a reader who may not sign.
+    /// Removes the key material, for read-only clients.
     pub fn hide_keys(&mut self) {
         self.keys.values_mut().for_each(|key| *key = VrrpKey::hidden());
     }
 }
 
-/// Routers that share a VIP go through the three in this order, so that none is ever left unheard.
+/// Roll out signing through these modes in order, so that no router is ever ignored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub enum VrrpHmacMode {
-    /// Directors do not sign. They believe what is not signed.
+    /// Do not sign; accept unsigned advertisements.
     ReceiveOnly,
-    /// Directors sign. They believe what is not signed.
+    /// Sign; accept unsigned advertisements.
     Permissive,
-    /// Directors sign, and believe nothing else.
+    /// Sign; reject unsigned advertisements.
     #[default]
     Enforce,
 }
@@ -48,27 +47,27 @@ impl fmt::Display for VrrpHmacMode {
     }
 }
 
-/// A secret that the routers of a VIP share: wiped when dropped, and shown by the beginning of its SHA-256.
+/// A shared secret. Zeroized on drop, and displayed as a prefix of its SHA-256.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct VrrpKey(Zeroizing<Vec<u8>>);
 
 impl VrrpKey {
-    /// How many bytes keepalived takes.
+    /// The key lengths that keepalived accepts.
     pub const BYTES: RangeInclusive<usize> = 32..=64;
 
-    /// `None`: there are too few bytes, or too many.
+    /// Returns `None` if the length is out of range.
     pub fn new(bytes: Vec<u8>) -> Option<Self> {
         let bytes = Zeroizing::new(bytes);
         Self::BYTES.contains(&bytes.len()).then_some(Self(bytes))
     }
 
-    /// What stands for one that is not shown.
+    /// Placeholder for a redacted key.
     fn hidden() -> Self {
         Self(Zeroizing::new(Vec::new()))
     }
 
-    /// The bytes, for cryptographic functions and the cluster file; `None`: it is hidden.
+    /// The key material; `None` if it was redacted.
     pub fn expose(&self) -> Option<&[u8]> {
         Some(self.0.as_slice()).filter(|bytes| !bytes.is_empty())
     }
@@ -93,7 +92,7 @@ impl fmt::Display for VrrpHmac {
         keys.iter().try_for_each(|(id, key)| write!(f, " {id} (SHA-256 {key}…)"))?;
         match time_window {
             Some(window) => write!(f, " within {}", DurationText(*window)),
-            None => f.write_str(" whatever the clocks say"),
+            None => f.write_str(" ignoring clocks"),
         }
     }
 }
@@ -103,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_has_32_to_64_bytes_and_is_not_shown() {
+    fn key_length_is_checked_and_key_is_hidden() {
         assert_eq!([31, 32, 64, 65].map(|length| VrrpKey::new(vec![7; length]).is_some()), [false, true, true, false]);
         let key = VrrpKey::new(vec![0; 32]).unwrap();
         // `head -c 32 /dev/zero | sha256sum`

@@ -1,22 +1,20 @@
-//! A check of a name server.
+//! DNS health checks.
 
 use super::{keys::CheckKeys, steps::Transport};
 use serde::{Deserialize, Serialize};
 
-/// The server answers a question as wanted.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct DnsCheck {
-    /// What carries it.
     pub transport: Transport,
-    /// The name that is asked for, without the last dot.
+    /// The name to query, without the trailing dot.
     pub name: String,
-    /// The type of record: `A`, `SOA`.
+    /// The record type, such as `A` or `SOA`.
     pub record: String,
-    /// One record of the answer must be this, as zone files write it. `None`: any answer without an error will do.
+    /// A record that the answer must contain, in zone file syntax. If `None`, any successful
+    /// response passes.
     pub answer: Option<String>,
 }
 
-/// The type of record where a check names none.
 pub const DEFAULT_RECORD: &str = "A";
 
 impl DnsCheck {

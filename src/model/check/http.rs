@@ -1,4 +1,4 @@
-//! A check by HTTP or HTTPS.
+//! HTTP and HTTPS health checks.
 
 use super::{
     keys::{CheckKeys, quoted},
@@ -12,14 +12,11 @@ use std::{collections::BTreeMap, fmt};
 /// An inclusive range of HTTP status codes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct StatusRange {
-    /// Lowest code accepted.
     pub first: u16,
-    /// Highest code accepted.
     pub last: u16,
 }
 
 impl StatusRange {
-    /// Whether `code` lies in the range.
     pub fn contains(self, code: u16) -> bool {
         (self.first..=self.last).contains(&code)
     }
@@ -31,28 +28,23 @@ impl fmt::Display for StatusRange {
     }
 }
 
-/// What is accepted where a check does not say it.
 pub const DEFAULT_STATUS: StatusRange = StatusRange { first: 200, last: 299 };
-/// Most requests of one check.
+/// Maximum requests per check.
 pub const MAX_REQUESTS: usize = 16;
 
-/// The version of HTTP that is spoken.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 pub enum HttpVersion {
-    /// HTTP/1.0
     V1_0,
-    /// HTTP/1.1
     #[default]
     V1_1,
-    /// HTTP/2: by TLS as agreed there, without TLS from the first byte.
+    /// Negotiated by ALPN over TLS; with prior knowledge in plain text.
     V2,
 }
 
 impl HttpVersion {
-    /// All of them.
     pub const ALL: [Self; 3] = [Self::V1_0, Self::V1_1, Self::V2];
 
-    /// As the cluster file has it.
+    /// The spelling in the cluster file.
     pub const fn name(self) -> &'static str {
         match self {
             Self::V1_0 => "1.0",
@@ -62,28 +54,27 @@ impl HttpVersion {
     }
 }
 
-/// One request, and what must come back.
+/// A request and the expected response.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct HttpRequest {
-    /// `GET`, `HEAD`, …
     pub method: String,
-    /// Path and query, beginning with `/`; or a whole URL, which a proxy is asked for.
+    /// Path and query, starting with `/`, or an absolute URL when checking a proxy.
     pub path: String,
     /// `Host` header; the server's address when absent.
     pub host: Option<String>,
-    /// Other headers, by their names in lower case.
+    /// Other headers, by lower-case name.
     pub headers: BTreeMap<String, String>,
-    /// The body that is sent.
+    /// The request body.
     pub send: Option<String>,
-    /// Accepted codes.
+    /// Accepted status codes.
     pub status: Vec<StatusRange>,
-    /// A regular expression that must match the body. See [`super::pattern::compile`].
+    /// A regular expression that must match the response body.
     pub body: Option<String>,
-    /// One that must not.
+    /// A regular expression that must not match the response body.
     pub body_not: Option<String>,
-    /// The MD5 sum of the body in hex, as genhash of keepalived gives it.
+    /// The body's MD5 digest in hex, as printed by keepalived's genhash.
     pub md5: Option<String>,
-    /// Its SHA-256 sum in hex.
+    /// The body's SHA-256 digest in hex.
     pub sha256: Option<String>,
     /// Headers whose values are read from files.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -96,16 +87,15 @@ pub struct HttpRequest {
     pub follow_redirects: bool,
 }
 
-/// The host, and the port if there is one, of a URL that a proxy is asked for; `None`: it is a path.
+/// The host and optional port of an absolute URL; `None` for a plain path.
 pub fn authority(path: &str) -> Option<&str> {
     path.strip_prefix("http://")?.split(['/', '?']).next()
 }
 
-/// The method where a check names none.
 pub const DEFAULT_METHOD: &str = "GET";
 
 impl HttpRequest {
-    /// `GET path`, answered with 200 to 299.
+    /// `GET path`, expecting a 2xx status.
     pub fn get(path: &str) -> Self {
         Self {
             method: DEFAULT_METHOD.to_owned(),
@@ -124,7 +114,7 @@ impl HttpRequest {
         }
     }
 
-    /// Whether the body is looked at.
+    /// True if the response body must be read.
     pub fn wants_body(&self) -> bool {
         self.body.is_some() || self.body_not.is_some() || self.md5.is_some() || self.sha256.is_some()
     }
@@ -145,7 +135,7 @@ impl HttpRequest {
         self.tell_rest(keys);
     }
 
-    /// What [`fmt::Display`] does not say.
+    /// Appends the keys that `Display` does not spell out itself.
     fn tell_rest(&self, keys: &mut CheckKeys) {
         let inline = self.headers.iter().map(|(name, value)| format!("{name} = {}", quoted(value)));
         let headers: Vec<String> =
@@ -180,16 +170,14 @@ impl fmt::Display for HttpRequest {
     }
 }
 
-/// The server answers each request as wanted.
+/// Passes if every request gets its expected response.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct HttpCheck {
-    /// HTTPS.
     pub tls: Option<TlsCheck>,
-    /// The version that is spoken.
     pub version: HttpVersion,
     /// The first request.
     pub request: HttpRequest,
-    /// Those that follow, each on a connection of its own.
+    /// Additional requests, each on its own connection.
     pub further: Vec<HttpRequest>,
 }
 
@@ -200,12 +188,10 @@ impl From<HttpRequest> for HttpCheck {
 }
 
 impl HttpCheck {
-    /// All of them, in their order.
     pub fn requests(&self) -> impl Iterator<Item = &HttpRequest> {
         std::iter::once(&self.request).chain(&self.further)
     }
 
-    /// The same, to change them.
     pub fn requests_mut(&mut self) -> impl Iterator<Item = &mut HttpRequest> {
         std::iter::once(&mut self.request).chain(&mut self.further)
     }

@@ -1,37 +1,38 @@
-//! What a check asks, as keys and values of the cluster file: one text for exports, for people and for the check fingerprint. Pure.
+//! A check's parameters in cluster file syntax. Exports, display and the check fingerprint all use
+//! this one form, so no key can be missing from the fingerprint.
 
 use std::fmt::{self, Write};
 
-/// The keys that a check has beside its type, in the order in which they are written. What is as it is by default is left out.
+/// A check's keys other than `type`, in output order. Keys with default values are omitted.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct CheckKeys(Vec<(&'static str, String)>);
 
 impl CheckKeys {
-    /// Adds a value that is written as TOML has it: a number, `true`, a list.
+    /// Adds a value that is already in TOML syntax.
     pub fn literal(&mut self, key: &'static str, value: impl fmt::Display) {
         self.0.push((key, value.to_string()));
     }
 
-    /// Adds a text.
+    /// Adds a string.
     pub fn text(&mut self, key: &'static str, text: &str) {
         self.literal(key, quoted(text));
     }
 
-    /// Adds a text, if there is one.
+    /// Adds a string, if present.
     pub fn optional(&mut self, key: &'static str, text: Option<&str>) {
         if let Some(text) = text {
             self.text(key, text);
         }
     }
 
-    /// Adds `key = true`, if it is.
+    /// Adds `key = true` if `value` is set.
     pub fn flag(&mut self, key: &'static str, value: bool) {
         if value {
             self.literal(key, true);
         }
     }
 
-    /// Adds a list of values as TOML has them, unless it is empty.
+    /// Adds a list of values in TOML syntax, unless it is empty.
     pub fn list(&mut self, key: &'static str, values: impl IntoIterator<Item = String>) {
         let values: Vec<String> = values.into_iter().collect();
         if !values.is_empty() {
@@ -39,26 +40,26 @@ impl CheckKeys {
         }
     }
 
-    /// Each key with its value as TOML has it.
+    /// Keys with their values in TOML syntax.
     pub fn iter(&self) -> impl Iterator<Item = (&'static str, &str)> {
         self.0.iter().map(|(key, value)| (*key, value.as_str()))
     }
 
-    /// All of them as one value, `{ path = "/up", status = [200] }`.
+    /// Renders an inline table: `{ path = "/up", status = [200] }`.
     pub fn as_table(&self) -> String {
         let keys: Vec<String> = self.iter().map(|(key, value)| format!("{key} = {value}")).collect();
         if keys.is_empty() { "{}".to_owned() } else { format!("{{ {} }}", keys.join(", ")) }
     }
 }
 
-/// For people: ` path "/up" status [200]`.
+/// Renders ` path "/up" status [200]`.
 impl fmt::Display for CheckKeys {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.iter().try_for_each(|(key, value)| write!(f, " {key} {value}"))
     }
 }
 
-/// A text as a basic string of TOML, always on one line and always written the same way.
+/// Quotes `text` as a canonical single-line TOML basic string.
 pub fn quoted(text: &str) -> String {
     let mut quoted = String::with_capacity(text.len() + 2);
     quoted.push('"');
@@ -69,7 +70,7 @@ pub fn quoted(text: &str) -> String {
             '\n' => quoted.push_str("\\n"),
             '\r' => quoted.push_str("\\r"),
             '\t' => quoted.push_str("\\t"),
-            c if c.is_control() => write!(quoted, "\\u{:04X}", u32::from(c)).expect("a String takes all"),
+            c if c.is_control() => write!(quoted, "\\u{:04X}", u32::from(c)).expect("writing to a String cannot fail"),
             c => quoted.push(c),
         }
     }

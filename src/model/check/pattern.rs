@@ -1,12 +1,11 @@
-//! What an answer is compared with: regular expressions, and bytes of which some may be anything. Pure.
+//! Response matching: regular expressions and masked byte patterns.
 
 use regex::bytes::{Regex, RegexBuilder};
 use serde::{Deserialize, Serialize};
 use std::{fmt, str::FromStr};
 
-/// Longest regular expression.
 pub const MAX_PATTERN_BYTES: usize = 512;
-/// Most memory that a compiled expression may take.
+/// Memory limit for a compiled expression.
 const MAX_COMPILED_BYTES: usize = 1 << 20;
 
 /// A compiled regular expression of a check.
@@ -23,66 +22,62 @@ impl Pattern {
         self.lf.find(bytes).or_else(|| self.crlf.as_ref()?.find(bytes)).map(|found| found.end())
     }
 
-    /// Whether it matches anywhere.
     pub fn is_match(&self, bytes: &[u8]) -> bool {
         self.find(bytes).is_some()
     }
 }
 
-/// Compiles the regular expression of a check. It is compared with bytes: `.` is any byte but a line
-/// feed, `^` and `$` are the ends of any line, by LF or CRLF, and `(?i)` ignores the case of ASCII
-/// letters.
+/// Compiles a check's regular expression. It matches bytes: `.` is any byte except LF, `^` and `$`
+/// match at LF or CRLF line ends, and `(?i)` folds ASCII only.
 ///
 /// # Errors
-/// Says what is wrong with it, in one line.
+/// A one-line description of the problem.
 pub fn compile(pattern: &str) -> Result<Pattern, String> {
     if pattern.len() > MAX_PATTERN_BYTES {
-        return Err(format!("a regular expression has at most {MAX_PATTERN_BYTES} bytes"));
+        return Err(format!("regular expression is longer than {MAX_PATTERN_BYTES} bytes"));
     }
     let build = |crlf: bool| {
         let built = RegexBuilder::new(pattern).unicode(false).multi_line(true).crlf(crlf).size_limit(MAX_COMPILED_BYTES).build();
         built.map_err(|error| {
             let why = error.to_string();
             let last = why.lines().last().unwrap_or_default();
-            format!("not a regular expression: {}", last.trim_start_matches("error: "))
+            format!("invalid regular expression: {}", last.trim_start_matches("error: "))
         })
     };
     Ok(Pattern { lf: build(false)?, crlf: pattern.contains('$').then(|| build(true).ok()).flatten() })
 }
 
-/// Bytes with a mask, written in hex: in `4e ?? 0?` the second byte may be anything, and so may the lower half of the third.
+/// Masked bytes in hex. In `4e ?? 0?`, the second byte and the low nibble of the third are
+/// wildcards.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct BytePattern(Vec<(u8, u8)>);
 
-/// Most bytes of a [`BytePattern`], and most that one step sends.
+/// Maximum length of a [`BytePattern`], and of the data that one step sends.
 pub const MAX_BYTES: usize = 1024;
 
 impl BytePattern {
-    /// How many bytes it is about.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether it is about none.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The bytes, if none of them may be anything else.
+    /// The literal bytes; `None` if the pattern has wildcards.
     pub fn exactly(&self) -> Option<Vec<u8>> {
         self.0.iter().map(|(value, mask)| (*mask == u8::MAX).then_some(*value)).collect()
     }
 
-    /// Whether `bytes` begin so. A beginning that is too short does not differ yet: `None`.
+    /// Tests whether `bytes` starts with the pattern; `None` if more input is needed.
     pub fn begins(&self, bytes: &[u8]) -> Option<bool> {
         let alike = self.0.iter().zip(bytes).all(|((value, mask), byte)| byte & mask == *value);
         if alike && bytes.len() < self.0.len() { None } else { Some(alike) }
     }
 }
 
-/// A text that is no bytes in hex.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("not bytes in hex: write 1 to {MAX_BYTES} of them like `4e 0a ff`")]
+#[error("invalid hex bytes: expected 1 to {MAX_BYTES} bytes, like `4e 0a ff`")]
 pub struct BadBytes;
 
 impl FromStr for BytePattern {
@@ -108,7 +103,7 @@ impl fmt::Display for BytePattern {
         for (at, (value, mask)) in self.0.iter().enumerate() {
             let half = |shift: u8| match mask >> shift & 0xf {
                 0 => '?',
-                _ => char::from_digit(u32::from(value >> shift & 0xf), 16).expect("half a byte is one digit"),
+                _ => char::from_digit(u32::from(value >> shift & 0xf), 16).expect("a nibble is one hex digit"),
             };
             write!(f, "{}{}{}", if at == 0 { "" } else { " " }, half(4), half(0))?;
         }
@@ -121,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_are_compared_where_they_are_given() {
+    fn byte_pattern_honours_wildcards() {
         let pattern: BytePattern = "4e??0? 01".parse().unwrap();
         assert_eq!(pattern.to_string(), "4e ?? 0? 01");
         assert_eq!(pattern.begins(b"\x4e\xff\x0a\x01more"), Some(true));
@@ -133,12 +128,12 @@ mod tests {
     }
 
     #[test]
-    fn an_expression_is_about_lines_and_bytes_and_bounded() {
+    fn regex_matches_lines_of_bytes_and_is_bounded() {
         let matches = |pattern: &str, bytes: &[u8]| compile(pattern).unwrap().is_match(bytes);
         assert!(matches("^250 ", b"250-SIZE\r\n250 HELP\r\n") && !matches("^250 ", b"250-SIZE\r\n1250 x\r\n"));
         assert!(matches("(?i)^ok.$", b"OK\xff\n"));
         assert!(matches("^ok$", b"ok\r\n") && matches("^ok.*\n$", b"ok\r\n") && !matches("^ok$", b"oks\r\n"));
-        assert_eq!(compile("(").unwrap_err(), "not a regular expression: unclosed group");
+        assert_eq!(compile("(").unwrap_err(), "invalid regular expression: unclosed group");
         assert!(compile("(a{999}){999}").unwrap_err().contains("size limit"));
         assert!(compile(&"a".repeat(513)).is_err());
     }

@@ -1,23 +1,23 @@
-//! Checks of a process on the server's own machine, which the agent there watches.
+//! Process checks, which the agent on the real server evaluates.
 
 use super::keys::CheckKeys;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Longest name that the kernel keeps of a process (`TASK_COMM_LEN` in include/linux/sched.h, without the NUL).
+/// Longest process name that the kernel stores (`TASK_COMM_LEN` without the NUL).
 pub const MAX_PROCESS_NAME_BYTES: usize = 15;
 
-/// Which process must run.
+/// Identifies the process that must be running.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub enum ProcessCheck {
-    /// One by this name, as `ps -e` shows it. There may be several.
+    /// Any process with this name, as shown by `ps -e`.
     Name(String),
-    /// The one whose number is in this file.
+    /// The process whose PID is in this file.
     Pidfile(String),
 }
 
 impl ProcessCheck {
-    /// Its keys, as a cluster file has them.
+    /// The keys in cluster file syntax.
     pub fn keys(&self) -> CheckKeys {
         let mut keys = CheckKeys::default();
         match self {
@@ -28,7 +28,7 @@ impl ProcessCheck {
     }
 }
 
-/// For people: `nginx`, `the process of /run/nginx.pid`.
+/// Renders `nginx` or `the process of /run/nginx.pid`.
 impl fmt::Display for ProcessCheck {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

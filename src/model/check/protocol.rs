@@ -1,4 +1,4 @@
-//! Checks of protocols that the agent knows the dialogue of: mail, directories, databases and more.
+//! Built-in checks for application protocols: mail, directories, databases and others.
 
 use super::{keys::CheckKeys, steps::Transport, tls::TlsCheck};
 use serde::{Deserialize, Serialize};
@@ -7,7 +7,6 @@ use std::fmt;
 /// MySQL blocks a host after `max_connect_errors` connections to this port without a login.
 pub const MYSQL_PORT: u16 = 3306;
 
-/// A protocol.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub enum AppProtocol {
     /// RFC 5321
@@ -28,16 +27,15 @@ pub enum AppProtocol {
     Ldap,
     /// RFC 2865, RFC 5997
     Radius,
-    /// The protocol of MySQL and MariaDB.
+    /// MySQL and MariaDB.
     Mysql,
-    /// The protocol of PostgreSQL, version 3.
+    /// PostgreSQL protocol version 3.
     Postgresql,
     /// grpc.health.v1
     Grpc,
 }
 
 impl AppProtocol {
-    /// All of them.
     pub const ALL: [Self; 12] = [
         Self::Smtp,
         Self::Pop3,
@@ -53,7 +51,7 @@ impl AppProtocol {
         Self::Grpc,
     ];
 
-    /// As the cluster file has it.
+    /// The spelling in the cluster file.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Smtp => "smtp",
@@ -71,7 +69,7 @@ impl AppProtocol {
         }
     }
 
-    /// What carries it where a check does not say so.
+    /// The default transport.
     pub const fn transport(self) -> Transport {
         match self {
             Self::Sip | Self::Radius => Transport::Udp,
@@ -88,7 +86,6 @@ impl AppProtocol {
         }
     }
 
-    /// Whether a connection can go over to TLS.
     pub const fn has_starttls(self) -> bool {
         match self {
             Self::Smtp | Self::Pop3 | Self::Imap | Self::Nntp | Self::Ftp | Self::Ldap | Self::Mysql | Self::Postgresql => true,
@@ -96,12 +93,12 @@ impl AppProtocol {
         }
     }
 
-    /// Whether a check may ask a database something.
+    /// True if a check can run a database query.
     pub const fn has_queries(self) -> bool {
         matches!(self, Self::Mysql | Self::Postgresql)
     }
 
-    /// Whether a check may log in: with a name, with a password.
+    /// Whether a check can log in with (a user name, a password).
     pub const fn login(self) -> (bool, bool) {
         match self {
             Self::Pop3
@@ -124,33 +121,29 @@ impl fmt::Display for AppProtocol {
     }
 }
 
-/// The server speaks a protocol as it should, and is not about to refuse clients.
+/// Passes if the server completes the protocol's dialogue and is accepting clients.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct ProtocolCheck {
-    /// The protocol.
     pub protocol: AppProtocol,
-    /// What carries it.
     pub transport: Transport,
-    /// TLS from the first byte, or from the protocol's own request for it on.
+    /// TLS from the first byte, or after STARTTLS if `starttls` is set.
     pub tls: Option<TlsCheck>,
-    /// TLS begins with that request. Only with `tls`.
+    /// Only valid with `tls`.
     pub starttls: bool,
-    /// SMTP: how the observer calls itself. gRPC: the service that is asked for.
+    /// SMTP: the EHLO name. gRPC: the service to query.
     pub name: Option<String>,
-    /// Who logs in.
     pub user: Option<String>,
-    /// The file on each observer's node that holds the password.
+    /// Path of the password file on each observer's node.
     pub password_file: Option<String>,
-    /// The file there that holds what a RADIUS server and its clients share.
+    /// Path of the RADIUS shared secret on each observer's node.
     pub secret_file: Option<String>,
-    /// The database that the user logs in to.
     pub database: Option<String>,
-    /// What it is asked. At least one row must come.
+    /// A query that must return at least one row.
     pub query: Option<String>,
 }
 
 impl ProtocolCheck {
-    /// The plainest check of a protocol.
+    /// A check with default settings.
     pub const fn of(protocol: AppProtocol) -> Self {
         Self {
             protocol,

@@ -1,4 +1,4 @@
-//! The header of HAProxy's PROXY protocol, which a probe can send before anything else. Pure.
+//! The HAProxy PROXY protocol header that a probe can send first.
 
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, SocketAddr};
@@ -19,7 +19,7 @@ pub enum ProxyProtocol {
 }
 
 impl ProxyProtocol {
-    /// As the cluster file has it.
+    /// The spelling in the cluster file.
     pub const fn name(self) -> &'static str {
         match self {
             Self::V1 => "v1",

@@ -1,4 +1,4 @@
-//! Finds the credentials of checks, and redacts the inline ones. Pure.
+//! Finds credentials in checks and redacts the inline ones.
 
 use super::{
     Check, CheckKind,
@@ -6,7 +6,7 @@ use super::{
     steps::{Step, StepsCheck},
 };
 
-/// Stands for a value that is not shown. A cluster file that contains it is refused.
+/// Placeholder for a hidden value. A cluster file that contains it is rejected.
 pub const REDACTED: &str = "<redacted>";
 
 /// Prefixes of the headers that are known to carry no credential. All others are redacted.

@@ -1,4 +1,4 @@
-//! The name of a file that holds a credential of a check. Pure.
+//! The name of a file that holds a credential for a check.
 
 use super::keys::quoted;
 use serde::{Deserialize, Serialize};
@@ -12,16 +12,14 @@ pub const SECRETS_DIRECTORY: &str = "/etc/lvs-agent/check-secrets";
 #[serde(try_from = "String")]
 pub struct SecretFile(String);
 
-/// A text that is not the name of a file in [`SECRETS_DIRECTORY`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error(
-    "put the file into {SECRETS_DIRECTORY} on the observers' nodes and give its name alone: \
-     up to 63 letters, digits, `-`, `_` and `.`, without a leading dot"
+    "put the file in {SECRETS_DIRECTORY} on each checker and give only its name: up to 63 letters, digits, `-`, `_` and `.`, without a leading dot"
 )]
 pub struct BadSecretFile;
 
 impl SecretFile {
-    /// The file's place on an observer's node.
+    /// The full path on an observer's node.
     pub fn path(&self) -> PathBuf {
         PathBuf::from(SECRETS_DIRECTORY).join(&self.0)
     }
@@ -44,7 +42,7 @@ impl FromStr for SecretFile {
     }
 }
 
-/// As the cluster file has it: `{ file = "token" }`.
+/// Cluster file syntax: `{ file = "token" }`.
 impl fmt::Display for SecretFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{{ file = {} }}", quoted(&self.0))

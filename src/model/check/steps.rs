@@ -1,20 +1,17 @@
-//! A check by steps: what is sent to a server, and what it must answer.
+//! Send/expect checks over TCP or UDP.
 
 use super::{keys::CheckKeys, pattern::BytePattern, secret_file::SecretFile, tls::TlsCheck};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// What carries a dialogue.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub enum Transport {
-    /// A connection.
     Tcp,
-    /// Datagrams.
     Udp,
 }
 
 impl Transport {
-    /// As the cluster file has it.
+    /// The spelling in the cluster file.
     pub const fn name(self) -> &'static str {
         match self {
             Transport::Tcp => "tcp",
@@ -29,27 +26,24 @@ impl fmt::Display for Transport {
     }
 }
 
-/// One step.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub enum Step {
-    /// Sends these bytes; by UDP they are one datagram.
+    /// Sends these bytes, as one datagram over UDP.
     Send(Vec<u8>),
-    /// Waits until what has arrived since the last match has this regular expression in it.
+    /// Waits until the data received since the last match contains this regular expression.
     Expect {
-        /// See [`super::pattern::compile`].
         pattern: String,
-        /// The server is at fault as soon as this one is in it.
+        /// Fails the probe as soon as this expression matches.
         unless: Option<String>,
     },
-    /// Waits for bytes that begin so.
+    /// Waits for data that starts with this pattern.
     ExpectBytes(BytePattern),
-    /// Goes on by TLS.
+    /// Upgrades the connection to TLS.
     StartTls,
     /// Sends the content of a file.
     SendFile(SecretFile),
 }
 
-/// Most steps of a check.
 pub const MAX_STEPS: usize = 32;
 
 impl Step {
@@ -72,19 +66,17 @@ impl Step {
     }
 }
 
-/// A dialogue that the cluster file spells out.
+/// A send/expect sequence from the cluster file.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct StepsCheck {
-    /// What carries it.
     pub transport: Transport,
-    /// TLS from the first byte, or from [`Step::StartTls`] on where there is such a step.
+    /// TLS from the first byte, or from the [`Step::StartTls`] step if there is one.
     pub tls: Option<TlsCheck>,
-    /// At most [`MAX_STEPS`], in this order.
+    /// At most [`MAX_STEPS`].
     pub steps: Vec<Step>,
 }
 
 impl StepsCheck {
-    /// Whether TLS begins only with a step.
     pub fn upgrades(&self) -> bool {
         self.steps.contains(&Step::StartTls)
     }

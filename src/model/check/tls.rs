@@ -1,38 +1,37 @@
-//! How a check speaks TLS.
+//! TLS settings of a health check.
 
 use super::keys::CheckKeys;
 use crate::model::{duration::DurationText, level::is_default};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// TLS from the observer to the server. Files are those of each observer's node, so that no key is in the cluster file.
+/// TLS client settings. Paths refer to files on each observer's node, so the cluster file holds no
+/// keys.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 pub struct TlsCheck {
-    /// The name that the server is asked for (SNI), and that its certificate must have where that is looked at.
-    /// If `None`, the `Host` of an HTTP request, or else the server's address.
+    /// The SNI name, which the certificate must match if it is verified. Defaults to the HTTP
+    /// `Host`, then to the server's address.
     pub server_name: Option<String>,
-    /// A PEM file of CAs, one of which must have signed the server's certificate. `None`: any certificate is taken.
+    /// PEM file of trusted CAs. If `None`, any certificate is accepted.
     pub ca: Option<String>,
-    /// The observer's own certificate and its key, PEM files.
     pub client: Option<ClientCertificate>,
-    /// A certificate that ends sooner than this is told in the result of a probe that passes.
+    /// A passing probe reports a certificate that expires within this time.
     pub expiry: Option<Duration>,
-    /// A certificate that `ca` vouches for is accepted whatever names it has.
+    /// Accepts a certificate signed by `ca` regardless of its names.
     #[serde(default, skip_serializing_if = "is_default")]
     pub any_name: bool,
 }
 
-/// What the observer proves itself with.
+/// Paths of the observer's client certificate and key, in PEM format.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct ClientCertificate {
-    /// The certificate, and those that it depends on.
+    /// The certificate chain.
     pub certificate: String,
-    /// Its key.
     pub key: String,
 }
 
 impl TlsCheck {
-    /// Adds the keys that say it, besides the one that asks for TLS.
+    /// Appends the TLS keys, except the one that enables TLS.
     pub(super) fn tell(&self, keys: &mut CheckKeys) {
         let Self { server_name, ca, client, expiry, any_name } = self;
         keys.optional("server_name", server_name.as_deref());
