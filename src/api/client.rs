@@ -1,4 +1,4 @@
-//! The CLI's client: one request to an agent, over its unix socket or over mutual TLS, with a deadline.
+//! The admin API client. Each request uses its own connection and has a timeout.
 
 mod connect;
 mod error;
@@ -32,7 +32,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use std::{path::PathBuf, time::Duration};
 use tokio::time::timeout;
 
-/// The agent's own deadlines are shorter, so that the user sees the agent's answer and not a timeout.
+/// Added to the agent's own timeout, so that the user sees the agent's error rather than ours.
 const SLACK: Duration = Duration::from_secs(5);
 
 /// A client of one agent.
@@ -41,42 +41,41 @@ pub struct Client {
     place: AgentEndpoint,
 }
 
-/// Every request gives the server's answer, or a [`ClientError`].
+/// Every method returns the agent's response or a [`ClientError`].
 #[expect(clippy::missing_errors_doc, reason = "the same for all, see above")]
 impl Client {
-    /// A client of the agent that listens on `socket`.
+    /// Creates a client for the local agent on `socket`.
     pub fn new(socket: impl Into<PathBuf>) -> Self {
         Self { place: AgentEndpoint::Socket(socket.into()) }
     }
 
-    /// A client of a remote agent.
+    /// Creates a client for a remote agent.
     pub fn remote(server: RemoteAgent) -> Self {
         Self { place: AgentEndpoint::Remote(server) }
     }
 
-    /// What the agent knows.
     pub async fn status(&self) -> Result<Status, ClientError> {
         self.status_of(None).await
     }
 
-    /// The same, with this service alone.
+    /// Returns the status, optionally limited to one service.
     pub async fn status_of(&self, service: Option<&ServiceName>) -> Result<Status, ClientError> {
-        // A service's name has no character that means something in an address.
+        // Service names need no URL escaping.
         let path = service.map_or_else(|| "/v1/status".to_owned(), |service| format!("/v1/status?service={service}"));
         self.get(&path).await
     }
 
-    /// Whether all is as it should be, as `node` or every node sees it.
+    /// Runs the `verify` checks on `node`, or on all nodes.
     pub async fn verify(&self, node: Option<NodeName>) -> Result<Verification, ClientError> {
         self.look("/v1/verify", node).await
     }
 
-    /// What IPVS has on `node`, or on every director.
+    /// Returns the IPVS table of `node`, or of every director.
     pub async fn ipvs(&self, node: Option<NodeName>) -> Result<Vec<NodeTable>, ClientError> {
         self.look("/v1/ipvs", node).await
     }
 
-    /// What IPVS has beside its services on `node`, or on every director.
+    /// Returns IPVS timeouts, sync daemons and connections of `node`, or of every director.
     pub async fn ipvs_state(&self, node: Option<NodeName>, wanted: WantedConnections) -> Result<Vec<NodeIpvs>, ClientError> {
         let node = node.map(|node| format!("&node={node}")).unwrap_or_default();
         let connections = match wanted {
@@ -87,38 +86,39 @@ impl Client {
         self.look(&format!("/v1/ipvs/state?connections={connections}{node}"), None).await
     }
 
-    /// Has IPVS count from 0 again, on one node or on every director.
+    /// Zeroes the IPVS counters on one node or on every director.
     pub async fn zero_counters(&self, request: &ZeroRequest) -> Result<Vec<NodeZeroed>, ClientError> {
         self.send(Method::POST, "/v1/ipvs/zero", request, CHANGE_DEADLINE).await
     }
 
-    /// What has happened in the cluster since then, in Unix milliseconds.
+    /// Returns the cluster's events since the given time.
     pub async fn events(&self, since_unix_ms: u64) -> Result<EventHistory, ClientError> {
         self.look(&format!("/v1/events?since_unix_ms={since_unix_ms}"), None).await
     }
 
-    /// The servers that are drained, disabled or have another weight, with their connections.
+    /// Lists servers that are drained, disabled or reweighted, with their connection counts.
     pub async fn maintained(&self) -> Result<MaintenanceList, ClientError> {
         self.look("/v1/maintenance", None).await
     }
 
-    /// Drains, disables or enables servers, or gives them another weight.
+    /// Drains, disables, enables or reweights servers.
     pub async fn maintain(&self, request: &MaintenanceRequest) -> Result<MaintenanceAnswer, ClientError> {
         self.send(Method::POST, "/v1/maintenance", request, CHANGE_DEADLINE).await
     }
 
-    /// Moves VIP groups to another director: about so many.
+    /// Moves VIP groups to another director. `groups` estimates their number, for the timeout.
     pub async fn switch_over(&self, request: &SwitchoverRequest, groups: usize) -> Result<SwitchoverAnswer, ClientError> {
         self.send(Method::POST, "/v1/switchover", request, switchover_deadline(groups)).await
     }
 
-    /// Who would hold a VIP group next, and how many of its connections that director knows.
+    /// Returns the director that would take over a VIP group, with its synced connection count.
     pub async fn next_holder(&self, group: &VipName) -> Result<Option<NextHolder>, ClientError> {
-        // A group's name has no character that means something in an address.
+        // Group names need no URL escaping.
         self.look(&format!("/v1/next-holder?group={group}"), None).await
     }
 
-    /// Empties a node, which holds about so many VIP groups, and keeps it empty, or has it back in service.
+    /// Starts or ends the maintenance of a node. `groups` estimates how many VIP groups must move,
+    /// for the timeout.
     pub async fn maintain_node(
         &self,
         request: &NodeMaintenanceRequest,
@@ -127,38 +127,35 @@ impl Client {
         self.send(Method::POST, "/v1/node-maintenance", request, switchover_deadline(groups)).await
     }
 
-    /// Which agent it is.
     pub async fn version(&self) -> Result<Version, ClientError> {
         self.get("/v1/version").await
     }
 
-    /// The cluster file.
+    /// Returns the configuration as a cluster file.
     pub async fn export(&self) -> Result<String, ClientError> {
         let bytes = self.ask(Method::GET, "/v1/export", Bytes::new(), READ_DEADLINE + for_text(MAX_FILE_BYTES)).await?;
         String::from_utf8(bytes.into()).map_err(|error| ClientError::Protocol(error.to_string()))
     }
 
-    /// What a cluster file would change.
+    /// Returns the changes that applying a cluster file would make.
     pub async fn plan(&self, request: &PlanRequest) -> Result<PlanAnswer, ClientError> {
         self.send(Method::POST, "/v1/plan", request, READ_DEADLINE + for_text(request.text.len())).await
     }
 
-    /// Makes a cluster file the cluster's rules.
+    /// Replaces the cluster configuration.
     pub async fn apply(&self, request: &ApplyRequest) -> Result<ApplyAnswer, ClientError> {
         self.send(Method::POST, "/v1/apply", request, CHANGE_DEADLINE + for_text(request.text.len())).await
     }
 
-    /// Makes a new cluster.
+    /// Creates a cluster.
     pub async fn init(&self, request: &InitRequest) -> Result<InitAnswer, ClientError> {
         self.send(Method::POST, "/v1/init", request, CHANGE_DEADLINE).await
     }
 
-    /// Joins a cluster.
     pub async fn join(&self, request: &JoinOrder) -> Result<JoinAnswer, ClientError> {
         self.send(Method::POST, "/v1/join", request, JOIN_DEADLINE).await
     }
 
-    /// Leaves the cluster.
     pub async fn leave(&self, request: &LeaveRequest) -> Result<(), ClientError> {
         self.order(Method::POST, "/v1/leave", request, JOIN_DEADLINE).await
     }
@@ -168,12 +165,12 @@ impl Client {
         self.send(Method::POST, "/v1/withdraw", &(), CHANGE_DEADLINE).await
     }
 
-    /// Has the worker replaced by a new one.
+    /// Restarts the worker process.
     pub async fn restart_worker(&self) -> Result<(), ClientError> {
         self.order(Method::POST, "/v1/restart-worker", &(), CHANGE_DEADLINE).await
     }
 
-    /// The cluster's level, and what each member supports.
+    /// Returns the cluster's level and the level that each member supports.
     pub async fn upgrade_status(&self) -> Result<UpgradeStatus, ClientError> {
         self.get("/v1/upgrade").await
     }
@@ -183,7 +180,6 @@ impl Client {
         self.send(Method::POST, "/v1/upgrade/finish", &(), CHANGE_DEADLINE).await
     }
 
-    /// A backup of the cluster.
     pub async fn backup(&self) -> Result<BackupAnswer, ClientError> {
         self.look("/v1/backup", None).await
     }
@@ -198,38 +194,35 @@ impl Client {
         self.get("/v1/tokens").await
     }
 
-    /// Makes a join token.
     pub async fn make_token(&self, request: &TokenRequest) -> Result<TokenMade, ClientError> {
         self.send(Method::POST, "/v1/tokens", request, CHANGE_DEADLINE).await
     }
 
-    /// Revokes a join token.
     pub async fn revoke_token(&self, id: TokenId) -> Result<(), ClientError> {
         self.order(Method::DELETE, &format!("/v1/tokens/{id}"), &(), CHANGE_DEADLINE).await
     }
 
-    /// Takes another node out of the cluster for good.
+    /// Removes another node permanently.
     pub async fn remove_node(&self, name: &NodeName) -> Result<(), ClientError> {
         self.order(Method::DELETE, &format!("/v1/nodes/{name}"), &(), CHANGE_DEADLINE).await
     }
 
-    /// Allows a removed node again whose certificate an external CA has signed.
+    /// Readmits a removed node whose certificate comes from an external CA.
     pub async fn allow_node(&self, name: &NodeName) -> Result<(), ClientError> {
         self.order(Method::POST, &format!("/v1/nodes/{name}/allow"), &(), CHANGE_DEADLINE).await
     }
 
-    /// Gives a node other roles.
     pub async fn set_roles(&self, name: &NodeName, roles: &Roles) -> Result<(), ClientError> {
         let request = RolesRequest { roles: roles.clone() };
         self.order(Method::PUT, &format!("/v1/nodes/{name}/roles"), &request, CHANGE_DEADLINE).await
     }
 
-    /// Begins to replace the gossip key.
+    /// Starts a gossip key rotation.
     pub async fn rotate_keys(&self) -> Result<(), ClientError> {
         self.order(Method::POST, "/v1/keys/rotate", &(), CHANGE_DEADLINE).await
     }
 
-    /// Begins to replace the CA and every node's certificate.
+    /// Starts replacing the CA and all node certificates.
     pub async fn rotate_authority(&self) -> Result<(), ClientError> {
         self.order(Method::POST, "/v1/ca/rotate", &(), CHANGE_DEADLINE).await
     }
@@ -239,7 +232,7 @@ impl Client {
         self.get("/v1/identities").await
     }
 
-    /// Makes a certificate for the remote API.
+    /// Creates a client certificate for the remote API.
     pub async fn make_identity(&self, request: &IdentityRequest) -> Result<IdentityMade, ClientError> {
         self.send(Method::POST, "/v1/identities", request, CHANGE_DEADLINE).await
     }
@@ -254,7 +247,7 @@ impl Client {
     }
 
     async fn look<T: DeserializeOwned>(&self, path: &str, node: Option<NodeName>) -> Result<T, ClientError> {
-        // A node's name has no character that means something in an address.
+        // Node names need no URL escaping.
         let path = node.map_or_else(|| path.to_owned(), |node| format!("{path}?node={node}"));
         decode(&self.ask(Method::GET, &path, Bytes::new(), CHANGE_DEADLINE).await?)
     }
@@ -271,7 +264,7 @@ impl Client {
         deadline: Duration,
     ) -> Result<T, ClientError> {
         let body = serde_json::to_vec(body).map_err(|error| ClientError::Protocol(error.to_string()))?;
-        // A change may have to wait for another one first.
+        // A change may have to wait for an earlier one.
         decode(&self.ask(method, path, body.into(), deadline + READ_DEADLINE).await?)
     }
 

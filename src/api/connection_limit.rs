@@ -1,4 +1,4 @@
-//! Limits the connections of a listener: their number in all, and their number from one address.
+//! Limits a listener's connections, in total and per source address.
 
 use crate::base::{
     host::host,
@@ -7,13 +7,12 @@ use crate::base::{
 use std::{net::IpAddr, sync::Arc};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// The connection limit of a listener.
 pub(super) struct ConnectionLimit {
     free: Arc<Semaphore>,
     by_source: PerSource<IpAddr>,
 }
 
-/// One connection's share of the limit; free again when it is dropped.
+/// One connection's slot, released on drop.
 pub(super) struct ConnectionShare {
     _seat: OwnedSemaphorePermit,
     _share: Share<IpAddr>,
@@ -24,12 +23,12 @@ impl ConnectionLimit {
         Self { free: Arc::new(Semaphore::new(all)), by_source: PerSource::new(most_of_one) }
     }
 
-    /// Waits until there is room for another connection, from any address. Cancel-safe.
+    /// Waits until the total limit allows another connection. Cancel-safe.
     pub(super) async fn wait(&self) -> OwnedSemaphorePermit {
-        self.free.clone().acquire_owned().await.expect("nobody closes this semaphore")
+        self.free.clone().acquire_owned().await.expect("the semaphore is never closed")
     }
 
-    /// A share for a connection from this address; `None`: the address has its maximum.
+    /// Takes a slot for `source`. Returns `None` if that address is at its limit.
     pub(super) fn take(&self, seat: OwnedSemaphorePermit, source: IpAddr) -> Option<ConnectionShare> {
         Some(ConnectionShare { _share: self.by_source.take(host(source))?, _seat: seat })
     }
@@ -40,7 +39,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn one_address_has_its_share_and_the_others_theirs() {
+    async fn per_source_limit_leaves_room_for_others() {
         let limit = ConnectionLimit::new(3, 2);
         let (greedy, modest) = ([10, 0, 0, 1].into(), [10, 0, 0, 2].into());
         let first = limit.take(limit.wait().await, greedy);

@@ -1,8 +1,8 @@
-//! Why the agent did not do what was asked.
+//! Errors of admin operations.
 
 use crate::rules::CommandRefusal;
 
-/// Why the agent did not do what was asked.
+/// The reason why the agent refused or failed a request.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum AdminError {
     /// This agent is in no cluster yet.
@@ -10,22 +10,22 @@ pub enum AdminError {
     NotInCluster,
     /// This agent is in a cluster already.
     #[error(
-        "this node is in cluster {0} already: run `lvs-agent leave` first if it shall join another; if no member trusts it any more because the ca was replaced while it was away, give `join` a token (`lvs-agent token create` on a director)"
+        "this node is already in cluster {0}: run `lvs-agent leave` before joining another. If it is no longer trusted because the CA was rotated while it was offline, pass `join` a token (`lvs-agent token create` on a director)"
     )]
     InCluster(String),
     /// This agent is in a cluster, but its member cannot start.
     #[error("this node has not started: {0}")]
     NotStarted(
-        /// Why, and what to do.
+        /// The reason and the next step.
         String,
     ),
-    /// The request makes no sense for this node, whatever the state of the cluster.
+    /// The request is invalid regardless of the cluster's state.
     #[error("{0}")]
     Invalid(String),
     /// The request is strict, and there are warnings.
-    #[error("refused because of --strict: nothing is changed")]
+    #[error("refused because of --strict: nothing was changed")]
     Warned(
-        /// What, one line each.
+        /// The warnings, one line each.
         Vec<String>,
     ),
     /// The cluster's state does not allow it.
@@ -34,16 +34,16 @@ pub enum AdminError {
     /// The request has consequences that were not confirmed.
     #[error("{0}")]
     Unconfirmed(String),
-    /// No seed could be asked.
-    #[error("no seed answered")]
+    /// No seed could be reached.
+    #[error("no seed responded")]
     NoSeed(
-        /// What became of each, and what to do.
+        /// The error for each seed, and the next step.
         Vec<String>,
     ),
     /// No leader with a quorum behind it could be found.
     #[error("no quorum: {0}")]
     NoQuorum(String),
-    /// It is not known whether the change was made.
+    /// The change may or may not have been made.
     #[error("{0}")]
     Timeout(String),
     /// An internal fault of the agent.
@@ -53,7 +53,7 @@ pub enum AdminError {
 
 impl From<CommandRefusal> for AdminError {
     fn from(refusal: CommandRefusal) -> Self {
-        // A mistyped name is no matter of the cluster's state.
+        // An unknown name is invalid input, not a conflict with the cluster's state.
         let is_mistyped = matches!(refusal, CommandRefusal::NoSuchServer(_));
         (if is_mistyped { AdminError::Invalid } else { AdminError::Refused })(refusal.to_string())
     }

@@ -1,4 +1,4 @@
-//! Turns errors into answers: an HTTP status and an [`ErrorBody`].
+//! Converts errors to HTTP responses with an [`ErrorBody`].
 
 use super::{AdminError, message::ErrorBody};
 use crate::config::Problems;
@@ -9,7 +9,6 @@ use axum::{
     response::{IntoResponse, Response},
 };
 
-/// An error answer.
 #[derive(Debug)]
 pub(super) struct FailureResponse {
     pub(super) code: StatusCode,

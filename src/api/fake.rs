@@ -1,4 +1,4 @@
-//! An agent for tests: rules, members, tokens and identities in memory, with a real CA; no cluster behind it.
+//! An in-memory agent for tests, with a real CA but no cluster.
 
 mod lifecycle;
 mod vips;
@@ -40,16 +40,15 @@ use std::{
 use tokio::sync::Notify;
 use zeroize::Zeroizing;
 
-/// An agent that keeps all in memory.
 pub(crate) struct Fake {
     pub(crate) outside: bool,
     pub(crate) rules: Mutex<(u64, Shared<RuleSet>)>,
-    /// What it says of any rules.
+    /// Returned for any configuration.
     pub(crate) warnings: Mutex<Vec<Warning>>,
-    /// `join` waits for this.
+    /// `join` blocks until this is notified.
     pub(crate) gate: Notify,
     pub(crate) finished: AtomicUsize,
-    /// What the last `join` brought.
+    /// The token passed to the last `join`.
     pub(crate) joined_with: Mutex<Option<Zeroizing<String>>>,
     pub(crate) authority: Authority,
     pub(crate) status: Mutex<Status>,
@@ -57,7 +56,7 @@ pub(crate) struct Fake {
     pub(crate) identities: Mutex<BTreeMap<IdentityName, IdentityStatus>>,
     pub(crate) maintenance: Mutex<BTreeMap<ServerOfService, Maintenance>>,
     pub(crate) events: Mutex<EventHistory>,
-    /// What every drained server has.
+    /// The connection count reported for every drained server.
     pub(crate) connections: AtomicUsize,
 }
 
@@ -87,7 +86,7 @@ fn unix_now() -> Duration {
 }
 
 impl Fake {
-    /// What node d1 of this cluster presents.
+    /// Returns the TLS credentials of node d1.
     pub(crate) fn credentials(&self) -> Credentials {
         let key = NodeKey::generate();
         let (name, roles) = ("d1".parse().unwrap(), Roles::new([Role::Director]).unwrap());
@@ -211,7 +210,7 @@ impl MembersAdmin for Fake {
         Ok(WithdrawAnswer { node, withdrawn: !self.outside, changes: 3, warnings: Vec::new() })
     }
 
-    /// It goes on: a fake has no guard.
+    /// Does nothing: the fake has no guard.
     async fn restart_worker(&self) -> Result<(), AdminError> {
         Ok(())
     }
@@ -261,7 +260,7 @@ impl MachinesAdmin for Fake {
         Ok(node.map(|node| NodeIpvs { node, state: Default::default(), error: None }).into_iter().collect())
     }
 
-    /// No node but d1 has IPVS.
+    /// Only d1 has IPVS.
     async fn zero_counters(&self, request: ZeroRequest) -> Result<Vec<NodeZeroed>, AdminError> {
         self.inside()?;
         let zeroed = |node: NodeName| NodeZeroed { error: (node.as_str() != "d1").then(|| "no IPVS".to_owned()), node };
@@ -294,7 +293,7 @@ impl SecurityAdmin for Fake {
         gone.map(|_| ()).ok_or_else(|| CommandRefusal::from(SecurityRefusal::NotThere(id)).into())
     }
 
-    /// Done at once, key 2 after key 1.
+    /// Completes immediately by incrementing the key ID.
     async fn rotate_keys(&self) -> Result<(), AdminError> {
         self.inside()?;
         let mut status = self.status.lock().unwrap();
@@ -303,12 +302,12 @@ impl SecurityAdmin for Fake {
         Ok(())
     }
 
-    /// Never done.
+    /// Never completes.
     async fn rotate_authority(&self) -> Result<(), AdminError> {
         self.inside()?;
         let mut status = self.status.lock().unwrap();
         let security = &mut status.cluster.as_mut().unwrap().security;
-        match security.rotating.replace("certificates change over".to_owned()) {
+        match security.rotating.replace("replacing certificates".to_owned()) {
             None => Ok(()),
             Some(_) => Err(CommandRefusal::from(SecurityRefusal::Rotating).into()),
         }
@@ -357,11 +356,11 @@ impl Fake {
 
     fn member(&self, name: &NodeName) -> Result<usize, AdminError> {
         let at = self.status.lock().unwrap().nodes.iter().position(|node| node.name == *name);
-        at.ok_or_else(|| AdminError::Refused(format!("no node is called {name}")))
+        at.ok_or_else(|| AdminError::Refused(format!("no node named {name}")))
     }
 }
 
-/// A directory of its own for one test's socket.
+/// A temporary directory for one test's socket.
 pub(crate) struct SocketDir(PathBuf);
 
 impl SocketDir {

@@ -1,31 +1,33 @@
-//! The formats in which two builds of the program must agree to work together.
+//! Protocol and storage versions that two builds must share to work together.
 
 use crate::{guard::protocol::GUARD_CHANNEL, link::datagram, model::Level, peers::hello::PROTOCOL_VERSION, raft};
 use serde::{Deserialize, Serialize};
 
-/// The version of each format. The `preinst` of version 0.1.0 compares this as text, so that it
-/// allows a downgrade exactly while the cluster is at level 1: never add or reorder a field.
+/// The version of each format.
+///
+/// Never add or reorder a field. The `preinst` script of version 0.1.0 compares this struct's JSON
+/// as text, which allows a downgrade exactly while the cluster is at level 1.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Formats {
     /// Connections between nodes.
     pub peers: u16,
     /// Datagrams between nodes: gossip and leases.
     pub datagrams: u8,
-    /// The Raft log on disk, and its entries on the way to other nodes.
+    /// The Raft log on disk, and its entries on the wire.
     pub raft_log: u32,
     /// Snapshots of the cluster's state.
     pub snapshot: u16,
-    /// What guard, worker and script runner of one node say to each other.
+    /// Messages between the guard, worker and script runner of one node.
     pub guard_channel: u32,
 }
 
 impl Formats {
-    /// This program's at level 1.
+    /// This build's formats at level 1.
     pub fn this() -> Self {
         Self::at(Level::FIRST)
     }
 
-    /// This program's in a cluster of `level`.
+    /// This build's formats in a cluster at `level`.
     pub fn at(level: Level) -> Self {
         Self {
             peers: level.format(PROTOCOL_VERSION),
@@ -36,19 +38,20 @@ impl Formats {
         }
     }
 
-    /// Like [`Formats::apart`], from the nearest of this program's levels.
+    /// Lists the differences from the closest level that this build supports.
     pub fn unsupported(&self) -> Vec<String> {
         let each = (Level::FIRST.0..=Level::MAX.0).map(|level| Self::at(Level(level)).apart(self));
         each.min_by_key(Vec::len).unwrap_or_default()
     }
 
-    /// What nodes of both builds would not understand of each other, or of their own disks, in words. Empty: they work together.
+    /// Describes the formats that differ on the wire or on disk. Empty if the builds are
+    /// compatible.
     pub fn apart(&self, other: &Self) -> Vec<String> {
         let Self { peers, datagrams, raft_log, snapshot, guard_channel: _ } = self;
         let pairs = [
             ("connections between nodes", u32::from(*peers), u32::from(other.peers)),
             ("datagrams", u32::from(*datagrams), u32::from(other.datagrams)),
-            ("the raft log", *raft_log, other.raft_log),
+            ("the Raft log", *raft_log, other.raft_log),
             ("snapshots", u32::from(*snapshot), u32::from(other.snapshot)),
         ];
         let differ = pairs.into_iter().filter(|(_, ours, theirs)| ours != theirs);
@@ -69,12 +72,12 @@ mod tests {
     }
 
     #[test]
-    fn what_two_builds_do_not_share_is_named_and_the_guard_channel_is_each_nodes_own() {
+    fn differences_ignore_the_guard_channel() {
         let this = Formats::this();
         assert_eq!(this.apart(&this), [""; 0]);
         assert_eq!(this.apart(&Formats { guard_channel: this.guard_channel + 1, ..this.clone() }), [""; 0]);
         let former = Formats { peers: 5, raft_log: 2, ..this.clone() };
         let said = Formats { peers: 6, raft_log: 3, ..this }.apart(&former);
-        assert_eq!(said, ["connections between nodes (6 here, 5 there)", "the raft log (3 here, 2 there)"]);
+        assert_eq!(said, ["connections between nodes (6 here, 5 there)", "the Raft log (3 here, 2 there)"]);
     }
 }

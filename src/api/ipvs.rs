@@ -1,4 +1,4 @@
-//! Bodies of requests and answers about IPVS on nodes' machines.
+//! Request and response bodies of the IPVS routes.
 
 use crate::{
     kernel::{
@@ -10,26 +10,26 @@ use crate::{
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 
-/// Whose IPVS is asked about what it has beside its services.
+/// Query parameters of `GET /v1/ipvs/state`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct WhichIpvs {
-    /// The node's name; `None`: all directors.
+    /// `None` selects all directors.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeName>,
-    /// Connections are wanted, too.
+    /// Include the connection table.
     #[serde(default)]
     pub connections: bool,
-    /// Of these, only those to this address and port; port 0: to every port of it.
+    /// Only connections to this address and port. Port 0 matches every port.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service: Option<SocketAddr>,
-    /// By this protocol; `None`: TCP.
+    /// Defaults to TCP.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub protocol: Option<Protocol>,
 }
 
 impl WhichIpvs {
-    /// Which connections are asked for.
+    /// Returns the connection filter.
     pub fn wanted(&self) -> WantedConnections {
         match (self.connections, self.service) {
             (false, _) => WantedConnections::None,
@@ -39,46 +39,42 @@ impl WhichIpvs {
     }
 }
 
-/// Asks to have IPVS count from 0 again.
+/// Request to zero the IPVS counters.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ZeroRequest {
-    /// On this node; `None`: on all directors.
+    /// `None` selects all directors.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeName>,
-    /// This service and its servers; `None`: all.
+    /// One service and its servers, or all if `None`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service: Option<ServiceKey>,
 }
 
-/// Whether IPVS on a node counts from 0 again.
+/// The result of zeroing the counters on one node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct NodeZeroed {
-    /// The node.
     pub node: NodeName,
-    /// Why it does not.
     pub error: Option<String>,
 }
 
-/// What IPVS has on a node.
+/// One node's IPVS table.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct NodeTable {
-    /// The node.
     pub node: NodeName,
-    /// Its tables; `None`: IPVS is not loaded there, or the node did not answer.
+    /// `None` if IPVS is not loaded or the node did not respond.
     pub table: Option<Listing>,
-    /// Why it did not answer.
+    /// Set if the node did not respond.
     pub error: Option<String>,
 }
 
-/// What IPVS has on a node beside its services.
+/// One node's IPVS timeouts, sync daemons and connections.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct NodeIpvs {
-    /// The node.
     pub node: NodeName,
-    /// It; nothing if the node did not answer.
+    /// Empty if the node did not respond.
     pub state: IpvsState,
-    /// Why it did not answer.
+    /// Set if the node did not respond.
     pub error: Option<String>,
 }
 
@@ -88,7 +84,7 @@ mod tests {
     use axum::{extract::Query, http::Uri};
 
     #[test]
-    fn connections_to_one_service_are_asked_for_by_its_address() {
+    fn query_selects_connections_by_service() {
         let wanted = |query: &str| {
             let uri: Uri = format!("/v1/ipvs/state?{query}").parse().unwrap();
             Query::<WhichIpvs>::try_from_uri(&uri).unwrap().0.wanted()

@@ -5,10 +5,10 @@ use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-/// The cluster's level, and what each member supports.
+/// The cluster's level and the level that each member supports.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct UpgradeStatus {
-    /// The level in force.
+    /// The current level.
     pub level: Level,
     /// The level that `upgrade finish` sets.
     pub max_level: Level,
@@ -23,29 +23,27 @@ impl UpgradeStatus {
     }
 }
 
-/// One member's build. The optional fields are `None` before the member was ever heard.
+/// One member's build. The optional fields are `None` until its gossip has been received.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct NodeVersion {
-    /// Its name.
     pub name: NodeName,
-    /// Its gossip arrives.
     pub reachable: bool,
     /// The version of its worker.
     pub version: Option<String>,
-    /// The commit that it was built from, if it says.
+    /// The commit that it was built from, if reported.
     pub commit: Option<String>,
     /// The highest level that it supports.
     pub max_level: Option<Level>,
-    /// Why it blocks the finish, and what to do.
+    /// The reason why it blocks `upgrade finish`, and the next step.
     pub blocks: Option<String>,
 }
 
 /// The result of `upgrade finish`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct FinishAnswer {
-    /// The level in force now.
+    /// The level after the request.
     pub level: Level,
-    /// It was lower before.
+    /// True if the level was raised.
     pub changed: bool,
 }
 
@@ -54,30 +52,29 @@ pub struct FinishAnswer {
 pub struct BackupAnswer {
     /// The file, in base64.
     backup: Zeroizing<String>,
-    /// The director heard a leader with a quorum, so its state was current.
+    /// True if the director was in contact with a leader that had quorum, so the backup is current.
     pub quorum: bool,
 }
 
 impl BackupAnswer {
-    /// The answer with this file.
     pub fn new(file: &[u8], quorum: bool) -> Self {
         Self { backup: to_base64(file), quorum }
     }
 
-    /// The file; `None` if it is no base64.
+    /// Decodes the file. Returns `None` for invalid base64.
     pub fn file(&self) -> Option<Zeroizing<Vec<u8>>> {
         from_base64(&self.backup)
     }
 }
 
-/// Asks to recover the cluster on this node.
+/// Request to recover the cluster on this node.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RecoverRequest {
     /// A backup file in base64; without it, this node's own replica is used.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     backup: Option<Zeroizing<String>>,
-    /// The administrator confirms that the lost voters are shut down. Without this the answer is 428.
+    /// The operator confirms that the lost voters are shut down. Without it the response is 428.
     #[serde(default)]
     pub confirmed: bool,
 }
@@ -88,20 +85,20 @@ impl RecoverRequest {
         Self { backup: file.map(to_base64), confirmed: true }
     }
 
-    /// The backup file, if there is one. It is empty if it is no base64.
+    /// Decodes the backup file, if any. Invalid base64 yields an empty file.
     pub fn file(&self) -> Option<Zeroizing<Vec<u8>>> {
         self.backup.as_ref().map(|text| from_base64(text).unwrap_or_default())
     }
 }
 
-/// The recovered cluster is on this node's disk.
+/// Confirms that the recovered cluster has been written to this node's disk.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RecoverAnswer {
-    /// The cluster's identity, which has not changed.
+    /// Unchanged by the recovery.
     pub cluster_id: String,
     /// This node, the only voter for the moment.
     pub node: NodeName,
-    /// The revision of the rules.
+    /// The configuration revision.
     pub revision: u64,
 }
 

@@ -1,4 +1,4 @@
-//! Bodies of requests and answers about single real servers: drained, disabled, another weight.
+//! Request and response bodies for draining, disabling and reweighting real servers.
 
 use crate::{
     model::{Halt, Maintenance, MaintenanceChange, NodeName, ServerName, ServerSelector, ServiceName},
@@ -6,7 +6,7 @@ use crate::{
 };
 use serde::{Deserialize, Serialize};
 
-/// Asks to drain, disable or enable servers, or for another weight.
+/// Request to drain, disable, enable or reweight servers.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MaintenanceRequest {
@@ -16,14 +16,15 @@ pub struct MaintenanceRequest {
     pub change: MaintenanceChange,
 }
 
-/// The change is made: every node knows it, or will.
+/// Confirms that the change is committed.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct MaintenanceAnswer {
-    /// The servers that it is about.
+    /// The affected servers.
     pub servers: Vec<ServerOfService>,
-    /// What clients notice of it, one line each.
+    /// Effects that clients will notice, one line each.
     pub warnings: Vec<String>,
-    /// Where it stands in the Raft log: a [`MaintenanceList`] that is not as far does not know it yet.
+    /// Raft log index of the change. A [`MaintenanceList`] with a lower index does not include it
+    /// yet.
     pub log_index: u64,
     /// The servers that stay drained until the maintenance of their node ends.
     #[serde(default)]
@@ -33,9 +34,7 @@ pub struct MaintenanceAnswer {
 /// One real server of one service.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct ServerOfService {
-    /// The service.
     pub service: ServiceName,
-    /// The server in it.
     pub server: ServerName,
 }
 
@@ -45,19 +44,19 @@ impl From<Target> for ServerOfService {
     }
 }
 
-/// What administrators say of a server, as `status` has it.
+/// A server's overrides, as shown in `status`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct MaintenanceStatus {
-    /// `drained` or `disabled`; `None`: it is in service, with another weight than in the rules.
+    /// `drained` or `disabled`. `None` if only the weight is overridden.
     pub state: Option<Halt>,
-    /// Since when, in Unix seconds.
+    /// Time at which `state` was set.
     pub since_unix_s: Option<u64>,
-    /// Its weight while it is in service, instead of that in the rules.
+    /// Overrides the configured weight while the server is in service.
     pub weight: Option<u16>,
-    /// Since when, in Unix seconds.
+    /// Time at which `weight` was set.
     pub weight_since_unix_s: Option<u64>,
-    /// Open connections that directors have to it, and flows by UDP. `None`: not known, or not asked for: `GET /v1/status` asks no other node, and `GET
-    /// /v1/maintenance` does.
+    /// Open connections and UDP flows from all directors. `None` if unknown: `GET /v1/maintenance`
+    /// queries the directors, but `GET /v1/status` does not.
     pub connections: Option<u64>,
     /// The node whose maintenance keeps it drained.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -77,30 +76,29 @@ impl From<Maintenance> for MaintenanceStatus {
     }
 }
 
-/// Every server of which administrators say something, with its connections.
+/// All servers with overrides, and their connection counts.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct MaintenanceList {
-    /// By service and server.
+    /// Sorted by service and server.
     pub servers: Vec<MaintainedServer>,
-    /// How far the node that answers has applied the Raft log.
+    /// The last Raft log index that the responding node has applied.
     pub log_index: u64,
-    /// Directors that are not heard: their connections are not counted.
+    /// Unreachable directors, whose connections are not counted.
     pub unheard: Vec<NodeName>,
-    /// Directors that are heard and did not answer, each with the reason: no connections are told then.
+    /// Reachable directors that did not respond, each with the error. If there are any, no
+    /// connection counts are reported.
     pub silent: Vec<String>,
 }
 
-/// A server of which administrators say something.
+/// A server with overrides.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct MaintainedServer {
-    /// Which.
     #[serde(flatten)]
     pub of: ServerOfService,
-    /// What they say, and its connections.
     #[serde(flatten)]
     pub maintenance: MaintenanceStatus,
-    /// Clients that persistence brings back to it.
+    /// Number of clients that persistence still directs to it.
     pub persistent: u64,
-    /// A director still gives it new connections.
+    /// True if some director still sends it new connections.
     pub takes_new: bool,
 }

@@ -1,4 +1,4 @@
-//! Bodies of requests and answers.
+//! Request and response bodies for configuration, membership and credentials.
 
 use super::formats::Formats;
 use crate::{
@@ -10,73 +10,70 @@ use serde::{Deserialize, Serialize};
 use std::{fmt, net::SocketAddr};
 use zeroize::Zeroizing;
 
-/// Which node is asked; `None`: all that there are.
+/// Query parameter that selects one node, or all if absent.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct WhichNode {
-    /// Its name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeName>,
 }
 
-/// From when on events are told.
+/// Query parameter of `GET /v1/events`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SinceWhen {
-    /// In Unix milliseconds; 0: all that are kept.
+    /// 0 returns all retained events.
     #[serde(default)]
     pub since_unix_ms: u64,
 }
 
-/// Which service `status` is to list; `None`: those that fit into an answer.
+/// Query parameter that limits `status` to one service. Without it, as many are listed as fit.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct WhichService {
-    /// Its name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service: Option<ServiceName>,
 }
 
-/// Asks what a cluster file would change.
+/// Request to compare a cluster file with the current configuration.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PlanRequest {
-    /// The file's name, for messages.
+    /// Used in error messages.
     pub file_name: String,
-    /// The file.
     pub text: String,
-    /// An empty file is intended.
+    /// Allow an empty file.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub prune: bool,
 }
 
-/// What a cluster file would change.
+/// The changes that applying a cluster file would make.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct PlanAnswer {
-    /// The rules' revision that the file was compared with; `apply` takes it as `base_revision`.
+    /// The revision that the file was compared with. `apply` accepts it as `base_revision`.
     pub revision: u64,
-    /// Empty when the file says what the cluster has.
+    /// Empty if the file matches the current configuration.
     pub changes: Vec<Difference>,
-    /// Warnings: the parts of the file that are legal but probably not meant, as far as the answering node knows. Empty from older agents.
+    /// Settings that are valid but probably mistakes. Empty from older agents.
     #[serde(default)]
     pub warnings: Vec<Warning>,
-    /// As in [`Status`](super::Status), and what the file's author may not expect. No reason to refuse it.
+    /// The notes of [`Status`](super::Status), plus possibly surprising effects of the file. Notes
+    /// never cause a refusal.
     #[serde(default)]
     pub notes: Vec<String>,
 }
 
-/// Asks to make a cluster file the cluster's rules.
+/// Request to replace the cluster configuration.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ApplyRequest {
-    /// The file's name, for messages.
+    /// Used in error messages.
     pub file_name: String,
-    /// The file.
     pub text: String,
-    /// Refuse when the rules have another revision by then.
+    /// Refuse the change if the current revision differs from this one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub base_revision: Option<u64>,
-    /// An empty file is intended: all rules are deleted.
+    /// Allow an empty file, which deletes the whole configuration.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub prune: bool,
     /// Refuse when there are warnings.
@@ -87,96 +84,90 @@ pub struct ApplyRequest {
 /// The result of an `apply`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ApplyAnswer {
-    /// The rules' revision now.
+    /// The configuration revision after the apply.
     pub revision: u64,
-    /// The rules were not the same before.
     pub changed: bool,
-    /// What changed, compared with what this node had.
+    /// The changes relative to this node's previous copy.
     pub changes: Vec<Difference>,
-    /// As in [`PlanAnswer`], from before the change.
+    /// The warnings that `plan` would have given before the change.
     #[serde(default)]
     pub warnings: Vec<Warning>,
-    /// As in [`PlanAnswer`].
+    /// The same notes that `plan` gives.
     #[serde(default)]
     pub notes: Vec<String>,
 }
 
-/// Asks to make a new cluster. Name, roles and timing are `agent.toml`'s.
+/// Request to create a cluster. The node's name, roles and timing come from agent.toml.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct InitRequest {
-    /// The level to begin at; by default the highest of this build.
+    /// The initial level. Defaults to the highest that this build supports.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level: Option<Level>,
 }
 
-/// Asks to join a cluster. Debug does not show the token.
+/// Request to join a cluster. `Debug` omits the token.
 #[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct JoinOrder {
-    /// Members to ask; `agent.toml`'s where there are none.
+    /// Members to contact. If empty, the seeds in agent.toml are used.
     #[serde(default)]
     pub seeds: Vec<SocketAddr>,
-    /// The join token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<Zeroizing<String>>,
 }
 
-/// Asks to leave. Clients of earlier versions send `null`.
+/// Request to leave the cluster. Older clients send `null`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LeaveRequest {
-    /// Leave without telling other nodes: the data on this machine is removed, the cluster still counts this node.
+    /// Remove the local data without notifying other nodes. The cluster still lists this node.
     #[serde(default)]
     pub force: bool,
-    /// Leave even if the cluster ends with this node, or has no director left that is heard: without this such a request gets 428.
+    /// Leave even if this is the last node or the last reachable director. Without it, such a
+    /// request gets 428.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub confirmed: bool,
 }
 
-/// A node was taken out of service.
+/// The result of `withdraw`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct WithdrawAnswer {
-    /// Which.
     pub node: NodeName,
-    /// It stays out of service until its agent is restarted; `false`: it is in no cluster, so that it had no service to be taken out of.
+    /// True if the node is out of service until its agent restarts. False if it is in no cluster.
     pub withdrawn: bool,
-    /// How many changes put its kernel back.
+    /// Number of kernel changes reverted.
     pub changes: usize,
-    /// What the cluster lacks without it, one line each.
+    /// Effects on the cluster, one line each.
     pub warnings: Vec<String>,
 }
 
-/// A cluster was made.
+/// The result of `init`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct InitAnswer {
-    /// The cluster, and this node in it.
     #[serde(flatten)]
     pub membership: JoinAnswer,
     /// The address at which the other nodes reach this one.
     pub seed: SocketAddr,
-    /// A token for the others, of any role; `None` where certificates come from elsewhere.
+    /// A join token for any role. `None` with an external CA.
     pub token: Option<TokenMade>,
 }
 
-/// Asks for a join token.
+/// Request to create a join token.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TokenRequest {
-    /// Its lifetime, in seconds.
     pub ttl_s: u64,
-    /// How many nodes may join with it.
+    /// Number of nodes that may join with it.
     pub uses: u32,
-    /// What they may be.
+    /// Roles that those nodes may have.
     pub roles: Roles,
 }
 
-/// A join token. Its secret is given out only here. Debug does not show it.
+/// A new join token. This is the only place where its secret is returned. `Debug` omits it.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenMade {
-    /// The secret itself.
     pub token: Zeroizing<String>,
-    /// What is known of it from now on.
     #[serde(flatten)]
     pub status: TokenStatus,
 }
@@ -184,44 +175,38 @@ pub struct TokenMade {
 /// A join token without its secret.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct TokenStatus {
-    /// Its name.
     pub id: TokenId,
-    /// What nodes that join with it may be.
+    /// Roles that joining nodes may have.
     pub roles: Roles,
-    /// How many may still join.
     pub uses_left: u32,
-    /// When it ends.
     pub expires_unix_s: u64,
-    /// On which node it was made.
+    /// The node on which it was created.
     pub made_by: NodeName,
 }
 
-/// Asks for a node's new roles.
+/// Request to change a node's roles.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RolesRequest {
-    /// All that it is to do.
+    /// The complete new set.
     pub roles: Roles,
 }
 
-/// Asks for a certificate for the remote API.
+/// Request to create a client certificate for the remote API.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct IdentityRequest {
-    /// Its name.
     pub name: IdentityName,
-    /// What it may do.
     pub access: Access,
-    /// How long it lasts, in seconds.
     pub ttl_s: u64,
 }
 
-/// A certificate for the remote API. Its private key is given out only here. Debug does not show it.
+/// A new client certificate. This is the only place where its private key is returned. `Debug`
+/// omits it.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IdentityMade {
     /// PEM: private key, certificate, and the CAs to trust.
     pub bundle: Zeroizing<String>,
-    /// What is known of it from now on.
     #[serde(flatten)]
     pub status: IdentityStatus,
 }
@@ -229,37 +214,30 @@ pub struct IdentityMade {
 /// An identity that may use the remote API.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct IdentityStatus {
-    /// Its name.
     pub name: IdentityName,
-    /// What it may do.
     pub access: Access,
     /// SHA-256 of its certificate.
     pub certificate: Fingerprint,
-    /// When it ends.
     pub expires_unix_s: u64,
 }
 
-/// The cluster that this node is a member of now.
+/// The result of `join`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct JoinAnswer {
-    /// The cluster's identity.
     pub cluster_id: String,
-    /// This node.
     pub node: NodeName,
 }
 
 /// The version of the program.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Version {
-    /// See [`build::version`].
     pub version: String,
-    /// The formats that are in force, which depend on `level`; `None` from agents that do not tell.
+    /// The formats in use, which depend on `level`. `None` from older agents.
     #[serde(default)]
     pub formats: Option<Formats>,
-    /// The process that answers, by which a worker is told from its successor; `None` from agents that do not tell.
+    /// The worker's process ID, which lets a client detect a restart. `None` from older agents.
     #[serde(default)]
     pub pid: Option<u32>,
-    /// See [`build::commit`].
     #[serde(default)]
     pub commit: Option<String>,
     /// The highest level that it supports.
@@ -271,12 +249,12 @@ pub struct Version {
 }
 
 impl Version {
-    /// This program's.
+    /// This build's version, outside a cluster.
     pub fn this() -> Self {
         Self::running_at(None)
     }
 
-    /// This program's, as an agent in a cluster of `level`.
+    /// This build's version, as an agent in a cluster at `level`.
     pub fn running_at(level: Option<Level>) -> Self {
         Self {
             version: build::version().to_owned(),
@@ -289,10 +267,10 @@ impl Version {
     }
 }
 
-/// The reason why a request was not done.
+/// The body of every error response.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ErrorBody {
-    /// In one line.
+    /// A one-line summary.
     pub error: String,
     /// One line each; for an invalid file, every problem with its place.
     #[serde(default)]
@@ -323,7 +301,7 @@ mod tests {
     use crate::model::Role;
 
     #[test]
-    fn secrets_are_in_the_json_and_not_in_the_log() {
+    fn debug_omits_secrets_but_json_keeps_them() {
         let request = JoinOrder { seeds: Vec::new(), token: Some(Zeroizing::new("lvs1_secret".to_owned())) };
         let status = TokenStatus {
             id: TokenId([1; 8]),

@@ -1,47 +1,8 @@
-//! The admin protocol: HTTP/JSON on a root-only unix socket, and over mutual TLS on TCP where `[api] listen` says so.
+//! The admin API: HTTP/JSON on a root-only unix socket and, if `[api] listen` is set, over mutual
+//! TLS.
 //!
-//! | request | body | answer | through TLS |
-//! |---|---|---|---|
-//! | `GET /v1/status` | | [`Status`] | all |
-//! | `GET /v1/version` | | [`Version`] | all |
-//! | `GET /v1/export` | | the cluster file, as text | all |
-//! | `GET /v1/verify?node=NAME` | | [`Verification`](crate::verify::Verification), of all nodes without `node` | all |
-//! | `GET /v1/ipvs?node=NAME` | | list of [`NodeTable`], of all directors without `node` | all |
-//! | `GET /v1/ipvs/state?node=NAME&connections=true&service=VIP:PORT&protocol=udp` | | list of [`NodeIpvs`]: timeouts, sync daemons and, if asked for, connections, all of them without `service` | all |
-//! | `GET /v1/events?since_unix_ms=N` | | [`EventHistory`](crate::events::EventHistory): what has happened, of all members that are heard | all |
-//! | `GET /v1/maintenance` | | [`MaintenanceList`]: servers that are drained, disabled or have another weight, with their connections | all |
-//! | `GET /v1/next-holder?group=NAME` | | [`NextHolder`], or `null`: nobody could take the VIP group, or connections cannot be counted soon | all |
-//! | `GET /v1/upgrade` | | [`UpgradeStatus`] | all |
-//! | `POST /v1/plan` | [`PlanRequest`] | [`PlanAnswer`] | all |
-//! | `POST /v1/apply` | [`ApplyRequest`] | [`ApplyAnswer`] | admin |
-//! | `POST /v1/ipvs/zero` | [`ZeroRequest`] | list of [`NodeZeroed`] | admin |
-//! | `POST /v1/maintenance` | [`MaintenanceRequest`] | [`MaintenanceAnswer`] | admin |
-//! | `POST /v1/switchover` | [`SwitchoverRequest`] | [`SwitchoverAnswer`] | admin |
-//! | `POST /v1/node-maintenance` | [`NodeMaintenanceRequest`] | [`NodeMaintenanceAnswer`] | admin |
-//! | `GET /v1/tokens` | | list of [`TokenStatus`] | admin |
-//! | `POST /v1/tokens` | [`TokenRequest`] | [`TokenMade`] | admin |
-//! | `DELETE /v1/tokens/ID` | | `{}` | admin |
-//! | `DELETE /v1/nodes/NAME` | | `{}` | admin |
-//! | `POST /v1/nodes/NAME/allow` | | `{}` | admin |
-//! | `PUT /v1/nodes/NAME/roles` | [`RolesRequest`] | `{}` | admin |
-//! | `POST /v1/keys/rotate` | | `{}`: begun, see `security` in the status | admin |
-//! | `POST /v1/ca/rotate` | | `{}`: begun, see `security` in the status | admin |
-//! | `GET /v1/identities` | | list of [`IdentityStatus`] | admin |
-//! | `POST /v1/identities` | [`IdentityRequest`] | [`IdentityMade`] | admin |
-//! | `DELETE /v1/identities/NAME` | | `{}` | admin |
-//! | `POST /v1/upgrade/finish` | | [`FinishAnswer`] | admin |
-//! | `GET /v1/backup` | | [`BackupAnswer`], which holds the CA's key | nobody |
-//! | `POST /v1/recover` | [`RecoverRequest`] | [`RecoverAnswer`] | nobody |
-//! | `POST /v1/init` | [`InitRequest`] | [`InitAnswer`] | nobody |
-//! | `POST /v1/join` | [`JoinOrder`] | [`JoinAnswer`] | nobody |
-//! | `POST /v1/leave` | [`LeaveRequest`] or `null` | `{}` | nobody |
-//! | `POST /v1/withdraw` | | [`WithdrawAnswer`] | nobody |
-//! | `POST /v1/restart-worker` | | `{}`: about to end, see `pid` of [`Version`] | nobody |
-//!
-//! Errors are an [`ErrorBody`]: 400 not understood, 401 no certificate, 403 not with this certificate, 404/405 no such request, 409 refused by the
-//! cluster's state, 413 too long, 422 an invalid file or value, 424 the member has not started,
-//! 428 a `leave` or `recover` that needs `confirmed`, 500 internal error, 502 no seed answered,
-//! 503 no quorum or another change is under way, 504 no answer in time.
+//! docs/automation.md lists the routes, the access that each requires and the error statuses. Every
+//! error response is an [`ErrorBody`].
 
 mod access;
 mod admin;
@@ -92,40 +53,42 @@ pub use switchover::{
 use crate::config::cluster::MAX_FILE_BYTES;
 use std::{ops::RangeInclusive, time::Duration};
 
-/// Longest request body: the longest cluster file as a JSON text fits, with its line ends and quotes escaped. In tests less: they send one that is too long, and a
-/// build without optimisation encrypts a few MB a second.
+/// Maximum request body: the largest cluster file fits, JSON-escaped. Smaller in tests, which send
+/// an oversized body: an unoptimised build encrypts only a few MB per second.
 pub const MAX_REQUEST_BYTES: usize = if cfg!(test) { 8 << 20 } else { 2 * MAX_FILE_BYTES };
-/// Longest answer that a client takes: the plan that makes a full-size cluster of none.
+/// Maximum response that a client accepts. The largest is the plan for a full-size configuration
+/// against an empty cluster.
 pub const MAX_ANSWER_BYTES: usize = 256 << 20;
-/// Deadline of an answer that only reads the agent's state.
+/// Timeout for requests that only read the agent's own state.
 pub const READ_DEADLINE: Duration = Duration::from_secs(5);
-/// Deadline of a change through Raft; after it the result is unknown.
+/// Timeout for a change through Raft. After it, the outcome is unknown.
 pub const CHANGE_DEADLINE: Duration = Duration::from_secs(20);
-/// Rules that are read, compared or written take so much longer: this many bytes of a cluster file a second, on a slow machine.
+/// Cluster file bytes that a slow machine parses, compares or writes per second. Scales timeouts.
 const SLOWEST_BYTES_PER_S: usize = 256 << 10;
-/// Deadline of a move of VIP groups, beside what each of them takes: a successor may have to ask the voters first.
+/// Base timeout for a switchover: the new director may have to request a lease first.
 const SWITCHOVER_DEADLINE: Duration = Duration::from_secs(60);
-/// They are moved one after the other. Mostly one takes half a second, and longer where the former holder does not hear the announcement of the next.
+/// Extra timeout per VIP group, since groups move one at a time. A move usually takes half a
+/// second, or longer if the old director misses the new one's announcement.
 const LONGEST_MOVE_S: u64 = 2;
-/// Joining asks seeds again and again, and may wait for a snapshot.
+/// A join retries its seeds and may wait for a snapshot.
 pub const JOIN_DEADLINE: Duration = Duration::from_secs(90);
-/// Begins each comment of an export that names something which the file leaves out.
+/// Prefix of export comments that list overrides which the file does not contain.
 pub const LEFT_OUT: &str = "# not in this file: ";
-/// HTTP status of a `leave` that wants `confirmed` first.
+/// HTTP status of a request that must be repeated with `confirmed`.
 pub const UNCONFIRMED: u16 = 428;
-/// Lifetime of a join token, in seconds: a minute to 30 days.
+/// Allowed join token lifetime in seconds: one minute to 30 days.
 pub const TOKEN_TTL_S: RangeInclusive<u64> = 60..=30 * 86_400;
-/// How many nodes may join with one token.
+/// Allowed number of uses of a join token.
 pub const TOKEN_USES: RangeInclusive<u32> = 1..=1000;
-/// How long a remote identity's certificate may last, in seconds: a minute to a year.
+/// Allowed lifetime of a remote identity's certificate in seconds: one minute to one year.
 pub const IDENTITY_TTL_S: RangeInclusive<u64> = 60..=365 * 86_400;
 
-/// Deadline of a move of so many VIP groups.
+/// Timeout for a switchover of `groups` VIP groups.
 const fn switchover_deadline(groups: usize) -> Duration {
     SWITCHOVER_DEADLINE.saturating_add(Duration::from_secs(LONGEST_MOVE_S * groups as u64))
 }
 
-/// How much longer than others a request may take that comes with a text of so many bytes, or is answered with one.
+/// Extra time for a request or response that carries a cluster file of `bytes` bytes.
 const fn for_text(bytes: usize) -> Duration {
     Duration::from_secs((bytes / SLOWEST_BYTES_PER_S) as u64)
 }

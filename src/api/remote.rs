@@ -1,7 +1,7 @@
-//! Serves the admin protocol over mutual TLS on TCP, to clients that the [`Authoriser`] accepts.
+//! Serves the admin API over mutual TLS to clients that the [`Authoriser`] accepts.
 //!
-//! The cost of unauthenticated clients is bounded: the number of connections in all and per address, the time of a handshake, the time and the bytes
-//! of a request's head; its body is not read.
+//! Unauthenticated clients have a bounded cost: connections are limited in total and per address,
+//! the handshake and request head have time and size limits, and the body is not read.
 
 use super::{
     Admin, Authoriser, READ_DEADLINE,
@@ -30,19 +30,19 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// Connections at once. Each may carry a body of some megabytes.
+/// Maximum concurrent connections. Each may carry a body of several megabytes.
 const MAX_CONNECTIONS: usize = 64;
-/// Connections at once from one address, so that one machine cannot keep the others out.
+/// Maximum concurrent connections per address, so that one host cannot lock others out.
 const MAX_PER_SOURCE: usize = 16;
-/// How long a handshake may take.
 const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(5);
-/// How long a connection stays half open after its answer, for what the other side has already sent.
+/// Time for which a connection stays half open after the response, to drain unread data.
 const LINGER: Duration = Duration::from_secs(2);
-/// Longest head of a request, and most lines in it.
+/// Maximum size of a request head.
 const MAX_HEAD_BYTES: usize = 16 << 10;
 const MAX_HEAD_LINES: usize = 64;
 
-/// Serves until `shutdown`, then lets running requests finish for half a second. Changes under way go on in their own tasks.
+/// Serves until `shutdown`, then gives running requests half a second to finish. Changes in
+/// progress continue in their own tasks.
 pub async fn serve_remote(
     listener: TcpListener,
     credentials: Credentials,
@@ -55,7 +55,7 @@ pub async fn serve_remote(
     let mut connections = JoinSet::new();
     loop {
         let next = async { (connection_limit.wait().await, listener.accept().await) };
-        // Cancel-safe: a permit that is returned and an accept that took no connection lose nothing.
+        // Cancel-safe: dropping a permit or a pending accept loses nothing.
         let (seat, accepted) = tokio::select! {
             () = shutdown.cancelled() => break,
             next = next => next,
@@ -64,7 +64,7 @@ pub async fn serve_remote(
         match accepted {
             Ok((stream, source)) => {
                 let Some(place) = connection_limit.take(seat, source.ip()) else {
-                    tracing::debug!(%source, "remote connection refused: too many of this address");
+                    tracing::debug!(%source, "refused a remote connection: too many from this address");
                     continue;
                 };
                 let (routes, credentials, gate) = (routes.clone(), credentials.clone(), gate.clone());
@@ -76,7 +76,7 @@ pub async fn serve_remote(
                 });
             }
             Err(error) => {
-                tracing::warn!(%error, "remote connection not accepted");
+                tracing::warn!(%error, "cannot accept a remote connection");
                 sleep(BREATHER).await;
             }
         }
@@ -92,15 +92,16 @@ async fn serve_connection(
     credentials: &Credentials,
     gate: Arc<dyn Authoriser>,
 ) -> io::Result<()> {
-    // A second handle on the socket: if the socket is closed with unread bytes, the kernel discards the last data that was sent: the alert with
-    // the reason why a certificate is refused, or the answer to a request whose body is too long (RFC 9112 §9.6).
+    // Keep a second handle so that we can drain the socket. Closing it with unread bytes resets the
+    // connection and discards the last data sent: the TLS alert that explains a rejected
+    // certificate, or the response to an oversized body (RFC 9112 §9.6).
     let kept = stream.as_fd().try_clone_to_owned()?;
     let served = shake_and_serve(stream, source, routes, credentials, gate).await;
     if served.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::TimedOut) {
         return served;
     }
     let kept = std::net::TcpStream::from(kept);
-    // The other side may be gone already, which does no harm.
+    // The peer may already have closed.
     let _ = kept.shutdown(Shutdown::Write);
     let mut kept = TcpStream::from_std(kept)?;
     let _ = timeout(LINGER, tokio::io::copy(&mut kept, &mut tokio::io::sink())).await;
@@ -128,7 +129,7 @@ async fn shake_and_serve(
 }
 
 fn too_slow(what: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::TimedOut, format!("the {what} took too long"))
+    io::Error::new(io::ErrorKind::TimedOut, format!("the {what} timed out"))
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The routes: decodes requests, checks their values, calls the [`Admin`], encodes answers.
+//! The routing table and handlers: decode, validate, call the [`Admin`], encode.
 
 mod lifecycle;
 mod machines;
@@ -39,7 +39,7 @@ use serde::Serialize;
 use std::{future::Future, ops::RangeInclusive, sync::Arc, time::Duration};
 use tokio::{sync::Semaphore, time::timeout};
 
-/// The agent, and the lock by which one change runs at a time. Clones share the lock.
+/// Handler state: the agent and the lock that serialises changes. Clones share the lock.
 #[derive(Clone)]
 pub(super) struct Api {
     admin: Arc<dyn Admin>,
@@ -48,12 +48,11 @@ pub(super) struct Api {
 }
 
 impl Api {
-    /// An API for this agent.
     pub(super) fn new(admin: Arc<dyn Admin>) -> Self {
         Self { admin, change: Arc::new(Semaphore::new(1)) }
     }
 
-    /// All routes, without a sender yet: see [`for_peer`].
+    /// Returns all routes, without the authentication layer that [`for_peer`] adds.
     pub(super) fn routes(&self) -> Router {
         let look = Router::new()
             .route("/v1/status", get(status))
@@ -101,13 +100,14 @@ impl Api {
         look.merge(secrets)
             .merge(change)
             .merge(here)
-            .fallback(async || FailureResponse::new(StatusCode::NOT_FOUND, "no such request"))
-            .method_not_allowed_fallback(async || FailureResponse::new(StatusCode::METHOD_NOT_ALLOWED, "not with this method"))
+            .fallback(async || FailureResponse::new(StatusCode::NOT_FOUND, "no such route"))
+            .method_not_allowed_fallback(async || FailureResponse::new(StatusCode::METHOD_NOT_ALLOWED, "method not allowed"))
             .layer(DefaultBodyLimit::max(MAX_REQUEST_BYTES))
             .with_state(self.clone())
     }
 
-    /// Runs `work` to its end, whether the client waits or not; answers with the result, if it is known by the deadline.
+    /// Runs `work` to completion even if the client disconnects. Returns its result, or a timeout
+    /// error after `deadline`.
     pub(super) async fn change<T: Send + 'static>(
         &self,
         deadline: Duration,
@@ -116,7 +116,7 @@ impl Api {
         let Ok(turn) = timeout(READ_DEADLINE.min(deadline), self.change.clone().acquire_owned()).await else {
             return Err(FailureResponse::new(
                 StatusCode::SERVICE_UNAVAILABLE,
-                "another change is under way: try again when it is done",
+                "another change is in progress: try again when it has finished",
             ));
         };
         let task = tokio::spawn(async move {
@@ -131,7 +131,7 @@ impl Api {
         }
     }
 
-    /// A change whose success has no further result.
+    /// Runs a change that returns no data.
     async fn order<F: Future<Output = Result<(), AdminError>> + Send + 'static>(
         &self,
         deadline: Duration,
@@ -141,7 +141,7 @@ impl Api {
     }
 }
 
-/// The routes for requests of one peer.
+/// Adds authentication for one connection's peer.
 pub(super) fn for_peer(routes: Router, peer: RequestOrigin) -> Router {
     routes.layer(from_fn_with_state(peer, admit))
 }
@@ -158,9 +158,9 @@ async fn version(State(api): State<Api>) -> Json<Version> {
 
 async fn status(State(api): State<Api>, which: UrlQuery<WhichService>) -> Result<Json<Status>, FailureResponse> {
     let Query(WhichService { mut service }) = which?;
-    // Without a cluster there are no rules, and the status says why.
+    // Outside a cluster there is no configuration to look in; the status reports that.
     if let (Some(name), Ok((_, rules))) = (&mut service, api.admin.rules().await) {
-        let unknown = || AdminError::Refused(format!("there is no service {name}: `lvs-agent export` names all"));
+        let unknown = || AdminError::Refused(format!("no service named {name}: `lvs-agent export` lists all services"));
         *name = rules.services.keys().find(|known| known.matches(name)).ok_or_else(unknown)?.clone();
     }
     read(async { Ok(api.admin.status(service).await) }).await.map(Json)
@@ -189,7 +189,7 @@ async fn export_rules(State(api): State<Api>, Extension(who): Extension<Requeste
     if !who.may_see_secrets() {
         rules.hide_secrets();
     }
-    let nothing = if rules.vips.is_empty() { "# no rules: `lvs-agent apply` takes this file with --prune only\n" } else { "" };
+    let nothing = if rules.vips.is_empty() { "# the configuration is empty: `lvs-agent apply` accepts this file only with --prune\n" } else { "" };
     let left_out: String = api.admin.overrides().await.iter().map(|line| format!("{LEFT_OUT}{line}\n")).collect();
     Ok(format!("# lvs-agent cluster file, exported at revision {revision}\n{nothing}{left_out}\n{}", cluster::to_toml(&rules)))
 }
@@ -208,7 +208,7 @@ async fn apply(State(api): State<Api>, body: JsonBody<ApplyRequest>) -> Result<R
     let (_, before) = read(api.admin.rules()).await?;
     let (wanted, changes, removals) = parse(request.file_name, request.text, request.prune, before).await?;
     let (admin, of_rules) = (api.admin.clone(), notes_of_rules(&api, &wanted).await);
-    // Under one lock, so that this node changes nothing between the warnings and the apply.
+    // Hold the change lock across both, so that this node changes nothing in between.
     let work = async move {
         let warnings = [admin.warnings(&wanted).await?, removals].concat();
         if request.strict && !warnings.is_empty() {
@@ -217,7 +217,7 @@ async fn apply(State(api): State<Api>, body: JsonBody<ApplyRequest>) -> Result<R
         admin.apply(wanted, request.base_revision).await.map(|applied| (applied, warnings))
     };
     let (ApplyOutcome { revision, changed }, warnings) = api.change(CHANGE_DEADLINE, work).await?;
-    // The change is made, whatever becomes of the notes.
+    // The change is committed, so a failure to get the notes must not fail the request.
     let notes = read(notes(&api, of_rules)).await.unwrap_or_default();
     written(ApplyAnswer { revision, changed, changes, warnings, notes }).await
 }
@@ -320,7 +320,7 @@ fn some(roles: &Roles) -> Result<(), FailureResponse> {
     match roles.iter().next() {
         Some(_) => Ok(()),
         None => {
-            Err(AdminError::Invalid("`roles` is empty: use director, real-server or witness, or some of them".to_owned()).into())
+            Err(AdminError::Invalid("`roles` is empty: use one or more of director, real-server and witness".to_owned()).into())
         }
     }
 }
@@ -332,7 +332,7 @@ fn within<T: PartialOrd + std::fmt::Display>(what: &str, value: T, range: &Range
     Err(AdminError::Invalid(format!("{what} {value} is out of range: use {} to {}", range.start(), range.end())).into())
 }
 
-/// Machines take longer to look at than the agent's own state.
+/// Runs a read that queries other nodes, and so needs the longer timeout.
 async fn look<T>(work: impl Future<Output = Result<T, AdminError>>) -> Result<T, FailureResponse> {
     match timeout(CHANGE_DEADLINE, work).await {
         Ok(done) => Ok(done?),
@@ -348,11 +348,12 @@ async fn read<T>(work: impl Future<Output = Result<T, AdminError>>) -> Result<T,
 }
 
 fn no_answer(deadline: Duration) -> FailureResponse {
-    let message = format!("no result within {} s; look at `lvs-agent status` before you try again", deadline.as_secs());
+    let message = format!("no result within {} s; check `lvs-agent status` before retrying", deadline.as_secs());
     AdminError::Timeout(message).into()
 }
 
-/// Checks a cluster file and compares it with the present rules, on a blocking thread: a large one takes a while.
+/// Parses a cluster file and compares it with the current configuration. Runs on a blocking thread
+/// because large files are slow.
 async fn parse(
     file: String,
     text: String,
@@ -368,12 +369,11 @@ async fn parse(
     aside(compared).await?.map_err(|problems: Problems| FailureResponse::from(problems))
 }
 
-/// An answer that may name a quarter of a million changes.
+/// Serialises a response on a blocking thread: it may list 250,000 changes.
 async fn written<T: Serialize + Send + 'static>(answer: T) -> Result<Response, FailureResponse> {
     aside(move || Json(answer).into_response()).await
 }
 
-/// Does something long on a blocking thread.
 async fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, FailureResponse> {
     let done = tokio::task::spawn_blocking(work).await;
     done.map_err(|panicked| FailureResponse::from(AdminError::Internal(panicked.to_string())))

@@ -1,4 +1,4 @@
-//! Serves the admin protocol on the node's own socket.
+//! Serves the admin API on the local unix socket.
 
 use super::{
     Admin, AdminListener, MAX_REQUEST_BYTES, READ_DEADLINE,
@@ -22,27 +22,31 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// Connections at once. People and a few scripts use this socket; each may carry a body of some megabytes.
+/// Maximum concurrent connections. Only operators and scripts use this socket, and each connection
+/// may carry a body of several megabytes.
 const MAX_CONNECTIONS: usize = 32;
-/// A connection carries one request; none takes longer than to move all VIP groups after a change that it has waited for, and its transfer.
+/// A connection carries one request. The slowest waits for another change, transfers its body and
+/// then moves every VIP group.
 pub(super) const CONNECTION_DEADLINE: Duration =
     switchover_deadline(MAX_VIPS).saturating_add(Duration::from_secs(30)).saturating_add(for_text(MAX_REQUEST_BYTES));
-/// How long connections may go on when the agent stops.
+/// Grace period for open connections at shutdown.
 pub(super) const DRAIN: Duration = Duration::from_millis(500);
-/// The pause after a failed accept: the process is probably out of file descriptors, and an immediate retry would fail, too.
+/// Pause after a failed accept. The process is probably out of file descriptors, so an immediate
+/// retry would fail too.
 pub(super) const BREATHER: Duration = Duration::from_millis(100);
 
-/// Serves until `shutdown`, then lets running requests finish for half a second and removes the socket. Changes under way go on in their own tasks.
+/// Serves until `shutdown`, then gives running requests half a second to finish and removes the
+/// socket. Changes in progress continue in their own tasks.
 pub async fn serve(listener: AdminListener, admin: Arc<dyn Admin>, shutdown: CancellationToken) {
     let routes = for_peer(Api::new(admin).routes(), RequestOrigin::Local);
     let connection_limit = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     let mut connections = JoinSet::new();
     loop {
         let next = async {
-            let place = connection_limit.clone().acquire_owned().await.expect("nobody closes this semaphore");
+            let place = connection_limit.clone().acquire_owned().await.expect("the semaphore is never closed");
             (place, listener.accept().await)
         };
-        // Cancel-safe: a permit that is returned and an accept that took no connection lose nothing.
+        // Cancel-safe: dropping a permit or a pending accept loses nothing.
         let (place, accepted) = tokio::select! {
             () = shutdown.cancelled() => break,
             next = next => next,
@@ -57,7 +61,7 @@ pub async fn serve(listener: AdminListener, admin: Arc<dyn Admin>, shutdown: Can
                 });
             }
             Err(error) => {
-                tracing::warn!(%error, "admin connection not accepted");
+                tracing::warn!(%error, "cannot accept an admin connection");
                 sleep(BREATHER).await;
             }
         }
@@ -66,7 +70,7 @@ pub async fn serve(listener: AdminListener, admin: Arc<dyn Admin>, shutdown: Can
     drain(connections).await;
 }
 
-/// Lets connections finish for a moment.
+/// Gives open connections a grace period, then aborts them.
 pub(super) async fn drain(mut connections: JoinSet<()>) {
     if timeout(DRAIN, async { while connections.join_next().await.is_some() {} }).await.is_err() {
         connections.shutdown().await;
@@ -81,8 +85,8 @@ async fn serve_connection(stream: UnixStream, routes: Router) {
         .serve_connection(TokioIo::new(stream), TowerToHyperService::new(routes));
     match timeout(CONNECTION_DEADLINE, connection).await {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::debug!(%error, "admin connection broke"),
-        Err(_) => tracing::warn!("admin connection took too long"),
+        Ok(Err(error)) => tracing::debug!(%error, "admin connection failed"),
+        Err(_) => tracing::warn!("admin connection timed out"),
     }
 }
 

@@ -1,4 +1,5 @@
-//! The unix socket: only root and the agent's own user may connect. It is taken over only from an agent that has ended.
+//! The admin unix socket. Only root and the agent's user may connect. An existing socket is
+//! replaced only if it is stale.
 
 use std::{
     io,
@@ -7,21 +8,16 @@ use std::{
 };
 use tokio::net::{UnixListener, UnixStream};
 
-/// Why the agent cannot listen.
+/// The agent cannot listen on its socket.
 #[derive(Debug, thiserror::Error)]
 pub enum BindError {
-    /// Another agent listens on it already.
-    #[error("another agent listens on {} already", .0.display())]
+    #[error("another agent is already listening on {}", .0.display())]
     InUse(PathBuf),
-    /// The path exists and is no socket.
-    #[error("{} is there and is no socket: move it away, or set another `socket` in agent.toml", .0.display())]
+    #[error("{} exists and is not a socket: move it away, or change `socket` in agent.toml", .0.display())]
     NotASocket(PathBuf),
-    /// The operating system refused.
     #[error("cannot listen on {}", path.display())]
     Io {
-        /// The socket.
         path: PathBuf,
-        /// Why.
         #[source]
         source: io::Error,
     },
@@ -35,7 +31,7 @@ pub struct AdminListener {
 }
 
 impl AdminListener {
-    /// Listens on `path`; makes its directory (0755) if need be, and replaces a socket on which no process listens any more.
+    /// Listens on `path`. Creates its directory (0755) if needed and replaces a stale socket.
     ///
     /// # Errors
     /// See [`BindError`].
@@ -46,19 +42,19 @@ impl AdminListener {
         }
         remove_stale(path)?;
         let inner = UnixListener::bind(path).map_err(failed)?;
-        // Between bind and chmod the peer check below already keeps others out.
+        // Between bind and chmod, the peer credential check in `accept` keeps other users out.
         std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o600)).map_err(failed)?;
         Ok(Self { inner, path: path.to_owned() })
     }
 
-    /// The next connection whose peer is allowed. Cancel-safe.
+    /// Accepts the next connection from an allowed user. Cancel-safe.
     pub(super) async fn accept(&self) -> io::Result<UnixStream> {
         loop {
             let (stream, _) = self.inner.accept().await?;
             match stream.peer_cred() {
                 Ok(peer) if is_allowed(peer.uid()) => return Ok(stream),
-                Ok(peer) => tracing::warn!(uid = peer.uid(), "admin connection of another user refused"),
-                Err(error) => tracing::warn!(%error, "admin connection without credentials refused"),
+                Ok(peer) => tracing::warn!(uid = peer.uid(), "refused an admin connection from another user"),
+                Err(error) => tracing::warn!(%error, "refused an admin connection without peer credentials"),
             }
         }
     }
@@ -66,7 +62,7 @@ impl AdminListener {
 
 impl Drop for AdminListener {
     fn drop(&mut self) {
-        // A missing file does no harm; the next agent removes a stale one.
+        // Errors are harmless: the next agent removes a stale socket.
         let _ = std::fs::remove_file(&self.path);
     }
 }
@@ -83,11 +79,11 @@ fn remove_stale(path: &Path) -> Result<(), BindError> {
         Ok(found) if !found.file_type().is_socket() => return Err(BindError::NotASocket(path.to_owned())),
         Ok(_) => {}
     }
-    // A local connect returns at once: it is queued, or refused when no process listens.
+    // A local connect does not block: it is queued, or refused if no process is listening.
     match std::os::unix::net::UnixStream::connect(path) {
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => std::fs::remove_file(path).map_err(failed),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        // Accepted, or refused although a process listens (its queue is full, for instance).
+        // Connected, or failed although a process is listening (for example, its backlog is full).
         Ok(_) | Err(_) => Err(BindError::InUse(path.to_owned())),
     }
 }

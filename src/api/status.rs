@@ -1,4 +1,4 @@
-//! The answer to `GET /v1/status`: stable names, also for people's scripts. Fields are added, never renamed.
+//! The response of `GET /v1/status`. Users' scripts read it: add fields, but never rename them.
 
 use super::error::AdminError;
 use crate::{
@@ -11,12 +11,12 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-/// Everything that one agent knows.
+/// One agent's view of the cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Status {
     /// The cluster; `None` while this node is in none.
     pub cluster: Option<ClusterStatus>,
-    /// The node whose agent answers.
+    /// The responding node.
     #[serde(rename = "self")]
     pub this: NodeName,
     /// Its agent's version.
@@ -25,13 +25,13 @@ pub struct Status {
     pub nodes: Vec<NodeStatus>,
     /// VIP groups, by name.
     pub vips: Vec<VipStatus>,
-    /// Services, by name. Of more than 10,000 servers only services with a server that is out of its pool, and of these as many as have 10,000 servers
-    /// together; `?service=NAME` has that one alone.
+    /// Services, by name. Above 10,000 servers, only services with a server out of rotation are
+    /// listed, up to 10,000 servers in total. `?service=NAME` selects one service.
     pub services: Vec<ServiceStatus>,
-    /// How many there are, listed in `services` or not. Zeros from agents that do not tell.
+    /// Totals, including services that are not listed. Zeros from older agents.
     #[serde(default)]
     pub counts: PoolCounts,
-    /// IPVS services in this node's kernel that are not the cluster's, one line each.
+    /// IPVS services in this node's kernel that the cluster does not manage, one line each.
     pub foreign: Vec<String>,
     /// The severity of the worst condition.
     #[serde(default)]
@@ -41,17 +41,18 @@ pub struct Status {
     pub conditions: Vec<Condition>,
     /// The warnings and critical conditions, one line each, except those of single servers.
     pub problems: Vec<String>,
-    /// What is good to know and wants nobody to act now, one line each. Empty from older agents.
+    /// Information that needs no action, one line each. Empty from older agents.
     #[serde(default)]
     pub notes: Vec<String>,
-    /// This node is in a cluster, but its member cannot start: why, and what to do. It is tried again by itself.
+    /// Set if this node is in a cluster but its member cannot start: the reason and the next step.
+    /// The agent keeps retrying.
     #[serde(default)]
     pub not_started: Option<String>,
-    /// The version of this node's guard, which lasts when a worker is replaced; `None` from agents that do not tell.
+    /// The version of this node's guard, which outlives worker restarts. `None` from older agents.
     #[serde(default)]
     pub guard_version: Option<String>,
-    /// Why the kernel of this director stops VIPs by their addresses' lifetimes only, in whole seconds; `None` where it does at the end of the
-    /// lease, and where this node holds none.
+    /// The reason why this director has no kernel fence, so that VIPs expire only by address
+    /// lifetime, in whole seconds. `None` if the fence works or the node holds no VIP.
     #[serde(default)]
     pub no_fence: Option<String>,
 }
@@ -62,7 +63,7 @@ impl Status {
         Self::without_member(this, &AdminError::NotInCluster)
     }
 
-    /// The status of an agent without a running member, for this reason.
+    /// The status of an agent whose member is not running.
     pub fn without_member(this: NodeName, why: &AdminError) -> Self {
         Self {
             cluster: None,
@@ -91,71 +92,65 @@ impl Status {
 /// The cluster as a whole.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ClusterStatus {
-    /// Its identity.
     pub id: String,
-    /// Of the rules, as this node has applied them.
+    /// The configuration revision that this node has applied.
     pub revision: u64,
-    /// Raft's leader, as far as this node knows.
+    /// The Raft leader, if known.
     pub leader: Option<NodeName>,
-    /// Raft's term.
     pub term: u64,
-    /// The voters.
     pub voters: Vec<NodeName>,
-    /// A leader is known that has a majority behind it: changes are possible.
+    /// True if a leader with quorum is known, so that changes can be committed.
     pub quorum: bool,
     /// Its compatibility level; see `lvs-agent upgrade status`.
     #[serde(default)]
     pub level: Level,
-    /// Gossip keys, CA, what of them is being replaced.
     pub security: SecurityStatus,
 }
 
 /// Keys and CAs, without secrets.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct SecurityStatus {
-    /// The CA that signs; `None` where certificates come from elsewhere.
+    /// The signing CA. `None` with an external CA.
     pub authority: Option<Fingerprint>,
-    /// Other CAs that are trusted for now.
+    /// Other CAs that are still trusted.
     pub other_authorities: Vec<Fingerprint>,
     /// The gossip key in use.
     pub key: Option<KeyId>,
-    /// Other gossip keys that are accepted for now.
+    /// Other gossip keys that are still accepted.
     pub other_keys: Vec<KeyId>,
-    /// The rotation that is under way, as a text; `None` when there is none.
+    /// Describes the rotation in progress, if any.
     pub rotating: Option<String>,
-    /// Removed nodes that stay out until they are allowed back; only where certificates come from elsewhere.
+    /// Removed nodes that cannot rejoin until `node allow`. Used only with an external CA.
     pub barred: Vec<NodeName>,
 }
 
 /// One member.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct NodeStatus {
-    /// Its name.
     pub name: NodeName,
-    /// Gossip and Raft.
+    /// The address for gossip and Raft.
     pub address: SocketAddr,
-    /// What it does.
     pub roles: Roles,
-    /// Its agent's version; `None` before it was ever heard.
+    /// The agent's version. `None` until its gossip has been received.
     pub version: Option<String>,
-    /// Its heartbeat is heard here.
+    /// True if the responding node receives its heartbeat.
     pub reachable: bool,
-    /// It is one of Raft's voters.
+    /// True if it is a Raft voter.
     pub voter: bool,
-    /// Why it votes or does not, in words: `votes: …` or `does not vote: …`.
+    /// The reason why it is or is not a voter, as text.
     pub voter_why: String,
-    /// What fails together with it.
+    /// Its failure domain.
     pub zone: Option<ZoneName>,
-    /// When its certificate ends; `None` before it was ever heard.
+    /// Certificate expiry. `None` until its gossip has been received.
     pub certificate_expires_unix_s: Option<u64>,
-    /// What its kernel can do for LVS.
+    /// The LVS features that its kernel supports.
     pub kernel: Vec<String>,
-    /// The rules' revision that its kernel has.
+    /// The configuration revision programmed into its kernel.
     pub revision: u64,
-    /// An administrator has taken it out of service (`lvs-agent withdraw`), until its agent is restarted.
+    /// Set by `lvs-agent withdraw`, until the agent restarts.
     #[serde(default)]
     pub withdrawn: bool,
-    /// Since when an administrator keeps it empty (`lvs-agent maintenance on`), in Unix seconds.
+    /// Start of its maintenance (`lvs-agent maintenance on`), if any.
     #[serde(default)]
     pub maintenance_since_unix_s: Option<u64>,
     /// The last log entry that it has applied, as of some seconds ago; `None` from version 0.1.0.
@@ -166,81 +161,76 @@ pub struct NodeStatus {
     pub state_hash: Option<String>,
 }
 
-/// How a group's holder is found.
+/// The mechanism that elects a group's active director.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum VipMode {
-    /// By a lease that a majority of the voters grants.
+    /// A lease granted by a majority of the voters.
     Lease,
-    /// No majority of the voters answers its holder, which holds it without a lease, until one does again.
+    /// Fallback mode: the active director has lost quorum and holds the VIP without a lease.
     Fallback,
-    /// By VRRP, among directors and other routers.
+    /// VRRP, among directors and other routers.
     Vrrp,
 }
 
 /// One VIP group.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct VipStatus {
-    /// Its name.
     pub name: VipName,
-    /// Its addresses.
     pub addresses: Vec<IpAddr>,
     /// The directors' interface.
     pub interface: String,
-    /// Those of the addresses that are on another interface than that, and on which.
+    /// Addresses that are on an interface other than `interface`.
     #[serde(default)]
     pub elsewhere: BTreeMap<IpAddr, String>,
-    /// How its holder is found.
     pub mode: VipMode,
-    /// The holder.
+    /// The active director.
     pub holder: Option<NodeName>,
-    /// The nodes that say they hold it: normally one, two for a moment while the news of a change travels.
+    /// Nodes that claim to hold the group: normally one, briefly two while gossip catches up.
     pub holders: Vec<NodeName>,
-    /// How often it has changed hands.
+    /// Number of times the group has changed directors.
     pub epoch: Option<u64>,
-    /// For how long the holder has held it.
+    /// Time since the active director took over.
     pub held_ms: Option<u64>,
-    /// Why no node holds it, with every director by name; `None` while a node does.
+    /// If there is no active director, the reason for each director.
     #[serde(default)]
     pub why_unheld: Option<String>,
-    /// The directors that could take it now: heard, in service, and nothing is in their way. Without the holder. `None` from agents that do not tell.
+    /// Standby directors that could take over now. `None` from older agents.
     #[serde(default)]
     pub could_hold: Option<Vec<NodeName>>,
-    /// The directors that could not take it now, and why.
+    /// Directors that cannot take over now, with reasons.
     #[serde(default)]
     pub cannot_hold: BTreeMap<NodeName, String>,
-    /// The directors from which an administrator has moved it away: it does not go back there by itself.
+    /// Directors that an operator moved the group away from. It does not return to them
+    /// automatically.
     #[serde(default)]
     pub moved_off: Vec<NodeName>,
-    /// The directors that are less fit to hold it than a director that nothing speaks against.
+    /// Directors with reduced fitness for this group.
     #[serde(default)]
     pub less_fit: Vec<LessFitDirector>,
-    /// Real servers that have it on `lo`, with ARP silenced.
+    /// Real servers that have the VIP on `lo`, with ARP suppressed.
     pub in_place: Vec<NodeName>,
-    /// Real servers that should have it there, and do not.
+    /// Real servers that should have the VIP on `lo` but do not.
     pub missing: Vec<MissingVip>,
-    /// How its virtual router stands, where its holder is found by VRRP.
+    /// Set if the group uses VRRP.
     #[serde(default)]
     pub vrrp: Option<VrrpStatus>,
 }
 
-/// A director that is less fit to hold a VIP group.
+/// A director with reduced fitness for a VIP group.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct LessFitDirector {
-    /// Which.
     pub node: NodeName,
-    /// How fit it is, of 1000; 1: only where no other is fitter, 0: never.
+    /// Fitness out of 1000. 1 means last resort; 0 means never.
     pub fitness: u16,
     /// The reasons, in one line.
     pub why: String,
 }
 
-/// A real server without a VIP that it should have.
+/// A real server that lacks a VIP it should have.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct MissingVip {
-    /// Which.
     pub node: NodeName,
-    /// The reason.
     pub why: String,
 }
 

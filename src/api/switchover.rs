@@ -1,57 +1,59 @@
-//! Bodies of requests and answers about which director holds a VIP group, and which node holds none.
+//! Request and response bodies for switchover and node maintenance.
 
 use super::maintenance::ServerOfService;
 use crate::model::{NodeName, VipName};
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 
-/// Asks to move VIP groups from their holder to another director.
+/// Request to move VIP groups to another director.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SwitchoverRequest {
-    /// Which group; `None`: all that the node holds that is asked.
+    /// `None` selects all groups active on the node that receives the request.
     #[serde(default)]
     pub group: Option<VipName>,
-    /// Where to; `None`: to the director that is fittest.
+    /// `None` selects the fittest director.
     #[serde(default)]
     pub to: Option<NodeName>,
-    /// By VRRP, also where no other director would follow: then a router that is no member may.
+    /// With VRRP, release the group even if no other director can take over. A non-member router
+    /// may.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,
 }
 
-/// They have been moved.
+/// The result of a switchover.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct SwitchoverAnswer {
-    /// One after the other.
+    /// In the order in which they happened.
     pub moves: Vec<MovedGroup>,
 }
 
-/// A VIP group that went from one director to another.
+/// A VIP group that moved.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct MovedGroup {
-    /// Which.
     pub group: VipName,
-    /// Its former holder.
+    /// The previous active director.
     pub from: NodeName,
-    /// Its holder now; the same where the group was there already. `None`: `router`.
+    /// The new active director, equal to `from` if no move was needed. `None` if `router` is set.
     pub to: Option<NodeName>,
-    /// The address of the VRRP router that has taken it and is no member.
+    /// The address of the non-member VRRP router that took over.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub router: Option<IpAddr>,
-    /// For how long nobody answered for it, in microseconds, as the former holder saw it on the VIP's network: from when it began to let go until it
-    /// heard another machine announce one of its addresses, by ARP or neighbour discovery. `None`: it has heard none, as for a group with a MAC address of its own.
+    /// The gap measured by the previous director: from the start of its release until it received
+    /// another host's ARP or neighbour advertisement for the group. `None` if it received none, as
+    /// with a group that has a virtual MAC address.
     pub outage_us: Option<u64>,
-    /// Who confirms that it is there: the new holder, which says so itself, and the former one, where it has heard the announcement.
+    /// The nodes that confirmed the move: the new director, and the previous one if it received the
+    /// announcement.
     pub confirmed_by: Vec<NodeName>,
-    /// What became of its connections; `None`: a director could not count them soon.
+    /// `None` if a director could not count the connections in time.
     pub connections: Option<MovedConnections>,
 }
 
-/// The connections through a VIP group, by TCP and SCTP, when it moves.
+/// Counts of a VIP group's TCP and SCTP connections at the time of a move.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct MovedConnections {
-    /// So many are open through the former holder.
+    /// The number of open connections on the previous director.
     pub open: u64,
     /// The number that the new holder knows beforehand. It copies the others after a planned move.
     /// `None` before a move without `[ipvs.sync]`: a planned move keeps them, a failover does not.
@@ -60,51 +62,47 @@ pub struct MovedConnections {
     pub opening: u64,
 }
 
-/// Asks who would hold a VIP group next.
+/// Query parameter of `GET /v1/next-holder`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct WhichGroup {
-    /// Which group.
     pub group: VipName,
 }
 
-/// The director that would hold a VIP group next, and what would become of the connections.
+/// The director that would take over a VIP group, and the effect on connections.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct NextHolder {
-    /// Which director.
     pub node: NodeName,
     /// The connections, if the group moved now.
     #[serde(flatten)]
     pub connections: MovedConnections,
 }
 
-/// Asks to empty a node and to keep it empty, or to have it back in service.
+/// Request to start or end the maintenance of a node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NodeMaintenanceRequest {
-    /// Which node; `None`: the one that is asked.
+    /// `None` selects the node that receives the request.
     #[serde(default)]
     pub node: Option<NodeName>,
-    /// It is to be empty.
     pub on: bool,
-    /// Also where nobody else could hold a VIP group of this node.
+    /// Proceed even if no other director can take over the node's VIP groups.
     #[serde(default)]
     pub force: bool,
 }
 
-/// The node is empty and stays so, or is back in service.
+/// The result of starting or ending node maintenance.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct NodeMaintenanceAnswer {
-    /// Which.
     pub node: NodeName,
-    /// It is in maintenance now.
     pub on: bool,
-    /// The VIP groups that had to go.
+    /// The VIP groups that were moved away.
     pub moves: Vec<MovedGroup>,
-    /// Its real servers that get no new connections now, whoever drained them; at the end of maintenance those that were drained by it.
+    /// When maintenance starts: all of the node's drained servers. When it ends: those that the
+    /// maintenance had drained.
     pub servers: Vec<ServerOfService>,
-    /// What clients notice of it, one line each.
+    /// Effects that clients will notice, one line each.
     pub warnings: Vec<String>,
-    /// Where it stands in the Raft log.
+    /// Raft log index of the change.
     pub log_index: u64,
 }

@@ -1,4 +1,4 @@
-//! Arguments, environment and help.
+//! Command-line arguments, environment variables and help.
 
 mod configure;
 mod events;
@@ -46,178 +46,174 @@ use notify::NOTIFY_HELP;
 use servers::{CHECK_HELP, DISABLE_HELP, DRAIN_HELP, ENABLE_HELP, EXPLAIN_HELP, WEIGHT_HELP};
 use std::{ffi::OsString, path::PathBuf, time::Duration};
 
-/// What all commands have in common stands under this in their help, after their own options.
-const WHICH_AGENT: &str = "Which agent";
+/// Help heading of the global options, which follow each command's own.
+const WHICH_AGENT: &str = "Global options";
 
-/// One agent for every node of a Linux Virtual Server cluster.
+/// Cluster agent for Linux Virtual Server (IPVS) load balancers.
 ///
-/// Runs on directors (they hold the VIPs and forward with IPVS) and real servers (they answer the requests) alike. The commands below, other than `run` and `configure`, talk to
-/// the agent on this node, or with --server to another one.
+/// Runs on directors, which hold the VIPs and forward traffic with IPVS, and on real servers. Most
+/// commands talk to the agent on this node, or to a remote one with --server.
 #[derive(Clone, PartialEq, Eq, Debug, Parser)]
 #[command(name = "lvs-agent", version = build::version(), after_help = EXIT_CODES, max_term_width = 100)]
 pub struct Args {
-    /// This node's configuration [default: /etc/lvs-agent/agent.toml].
+    /// Path of agent.toml [default: /etc/lvs-agent/agent.toml].
     #[arg(long, global = true, env = "LVS_AGENT_CONFIG", hide_env_values = true, value_name = "PATH", help_heading = WHICH_AGENT)]
     pub config: Option<PathBuf>,
-    /// The agent's socket [default: `socket` in the configuration].
+    /// Path of the agent's socket [default: `socket` in agent.toml].
     #[arg(long, global = true, env = "LVS_AGENT_SOCKET", hide_env_values = true, value_name = "PATH", help_heading = WHICH_AGENT)]
     pub socket: Option<PathBuf>,
-    /// Another agent, and what to reach it with.
     #[command(flatten)]
     pub remote: RemoteArgs,
-    /// What to do.
     #[command(subcommand)]
     pub command: CliCommand,
 }
 
-/// A remote agent, and what to reach it with.
+/// Options for connecting to a remote agent.
 #[derive(Clone, PartialEq, Eq, Debug, Default, ClapArgs)]
 #[command(next_help_heading = WHICH_AGENT)]
 pub struct RemoteArgs {
-    /// Ask this agent instead of the one on this node: where its `[api] listen` is, an address or a name with the port.
+    /// Connect to a remote agent at its `[api] listen` address.
     #[arg(long, global = true, env = "LVS_AGENT_SERVER", hide_env_values = true, value_name = "HOST:PORT", value_parser = server)]
     pub server: Option<String>,
-    /// Our certificate (PEM), as `identity create` wrote it, with key and CA in it.
+    /// Client certificate (PEM). A file from `identity create` also holds the key and the CA.
     #[arg(long, global = true, env = "LVS_AGENT_CERT", hide_env_values = true, value_name = "FILE")]
     pub cert: Option<PathBuf>,
-    /// Its private key (PEM), where that is a file of its own.
+    /// Client private key (PEM), if in a separate file.
     #[arg(long, global = true, env = "LVS_AGENT_KEY", hide_env_values = true, value_name = "FILE")]
     pub key: Option<PathBuf>,
-    /// The CA that the agent's certificate must be of (PEM), where that is a file of its own.
+    /// CA certificate for verifying the agent (PEM), if in a separate file.
     #[arg(long, global = true, env = "LVS_AGENT_CA", hide_env_values = true, value_name = "FILE")]
     pub ca: Option<PathBuf>,
 }
 
-/// What to do.
 #[derive(Clone, PartialEq, Eq, Debug, Subcommand)]
 pub enum CliCommand {
-    /// Run the agent on this node, in the foreground.
+    /// Run the agent in the foreground.
     #[command(after_help = RUN_HELP)]
     Run(LogArgs),
-    /// The guard's child process.
+    /// Internal: the worker process, started by the guard.
     #[command(hide = true)]
     Worker(LogArgs),
-    /// The guard's other child, where agent.toml has `[scripts]`.
+    /// Internal: the script runner, started by the guard if agent.toml has `[scripts]`.
     #[command(hide = true)]
     ScriptRunner(LogArgs),
-    /// Write this node's agent.toml and start its service.
+    /// Write agent.toml and start the service.
     #[command(after_help = CONFIGURE_HELP)]
     Configure(ConfigureArgs),
-    /// Make a new cluster with this node as its first member.
+    /// Create a cluster with this node as its first member.
     #[command(after_help = INIT_HELP)]
     Init(InitArgs),
-    /// Join a running cluster.
+    /// Join an existing cluster.
     #[command(after_help = JOIN_HELP)]
     Join(JoinArgs),
-    /// Leave the cluster for good.
+    /// Leave the cluster permanently.
     #[command(after_help = LEAVE_HELP)]
     Leave(LeaveArgs),
     /// Move VIP groups to another director.
     #[command(after_help = SWITCHOVER_HELP)]
     Switchover(SwitchoverArgs),
-    /// Empty a node and keep it empty, or have it back in service.
+    /// Start or end the maintenance of a node.
     #[command(after_help = MAINTENANCE_HELP)]
     Maintenance(MaintenanceArgs),
-    /// Take this node out of service until its agent is restarted, without leaving the cluster.
+    /// Take this node out of service and revert its kernel settings.
     #[command(after_help = WITHDRAW_HELP)]
     Withdraw(WithdrawArgs),
-    /// Restart this node's agent so that no request fails, for example after an upgrade.
+    /// Restart this node's agent without failing new requests.
     #[command(after_help = RESTART_HELP)]
     Restart(RestartArgs),
-    /// Show how far an upgrade has come, or finish it.
+    /// Show the progress of an upgrade, or finish it.
     #[command(subcommand, after_help = UPGRADE_HELP)]
     Upgrade(UpgradeCommand),
-    /// Save everything that is needed to rebuild the cluster.
+    /// Back up the cluster's state and keys.
     #[command(after_help = BACKUP_HELP)]
     Backup(BackupArgs),
-    /// Restore a cluster that has lost its majority, or all its directors.
+    /// Recover a cluster that has lost quorum or all its directors.
     #[command(after_help = RECOVER_HELP)]
     Recover(RecoverArgs),
-    /// Show the cluster: nodes, VIPs, services, servers, votes.
+    /// Show nodes, VIPs, services and server health.
     #[command(after_help = STATUS_HELP)]
     Status(StatusArgs),
-    /// Say in one line whether all is well, with the exit code of a Nagios plugin.
+    /// Print a one-line health summary, with Nagios exit codes.
     #[command(after_help = health::HEALTH_HELP)]
     Health(HealthArgs),
-    /// Tell what has happened in the cluster: servers, VIPs, rules, nodes.
+    /// Show the cluster's event history.
     #[command(after_help = EVENTS_HELP)]
     Events(EventsArgs),
-    /// Test the receivers of alerts and events that agent.toml names.
+    /// Test the notification receivers in agent.toml.
     #[command(subcommand, after_help = NOTIFY_HELP)]
     Notify(NotifyCommand),
-    /// Say why a server is in its pool or out of it, or who holds a VIP group and why.
+    /// Explain the state of a real server or VIP group.
     #[command(after_help = EXPLAIN_HELP)]
     Explain(ExplainArgs),
-    /// Give a real server no new connections; those that it has go on.
+    /// Stop sending new connections to a real server.
     #[command(after_help = DRAIN_HELP)]
     Drain(DrainArgs),
-    /// Take a real server out of IPVS at once.
+    /// Remove a real server from IPVS immediately.
     #[command(after_help = DISABLE_HELP)]
     Disable(ServersArgs),
-    /// Put a real server back in service that was drained or disabled.
+    /// Return a drained or disabled real server to service.
     #[command(after_help = ENABLE_HELP, visible_alias = "undrain")]
     Enable(ServersArgs),
-    /// Give a real server another weight than the cluster file does.
+    /// Override a real server's weight.
     #[command(after_help = WEIGHT_HELP)]
     Weight(WeightArgs),
-    /// Look on every node whether VIPs, settings, IPVS and the ways to real servers are as they should be.
+    /// Verify VIPs, sysctls, IPVS and forwarding paths on every node.
     #[command(after_help = VERIFY_HELP)]
     Verify(VerifyArgs),
-    /// Ask the servers of a cluster file once, from this machine.
+    /// Run a cluster file's health checks once, from this machine.
     #[command(after_help = CHECK_HELP)]
     Check(CheckArgs),
     /// Show what a cluster file would change.
     #[command(after_help = PLAN_HELP)]
     Plan(PlanArgs),
-    /// Make a cluster file the cluster's rules.
+    /// Apply a cluster file.
     #[command(after_help = APPLY_HELP)]
     Apply(ApplyArgs),
-    /// Write the cluster's rules as a cluster file.
+    /// Print the cluster configuration as a cluster file.
     #[command(after_help = EXPORT_HELP)]
     Export(ExportArgs),
-    /// Show IPVS's table, save it, zero its counters, or make a cluster file of a saved one.
+    /// List, save, zero or import IPVS tables, like ipvsadm.
     #[command(subcommand, after_help = IPVS_HELP)]
     Ipvs(IpvsCommand),
-    /// Print a script that makes a machine without an agent a real server.
+    /// Print a setup script for a real server without an agent.
     #[command(after_help = REALSERVER_SCRIPT_HELP)]
     RealserverScript(RealserverScriptArgs),
-    /// List members, remove some, let one in again, give one other roles.
+    /// List, remove and readmit nodes, or change their roles.
     #[command(subcommand, after_help = NODE_HELP)]
     Node(NodeCommand),
-    /// Make, list and revoke join tokens.
+    /// Create, list and revoke join tokens.
     #[command(subcommand, after_help = TOKEN_HELP)]
     Token(TokenCommand),
-    /// Make, list and revoke certificates for the remote API.
+    /// Create, list and revoke client certificates for the remote API.
     #[command(subcommand, after_help = IDENTITY_HELP)]
     Identity(IdentityCommand),
-    /// Replace the key that seals gossip and leases.
+    /// Rotate the key that protects gossip and leases.
     #[command(subcommand, after_help = KEYS_HELP)]
     Keys(KeysCommand),
-    /// Replace the cluster's CA and all certificates.
+    /// Rotate the cluster's CA and all certificates.
     #[command(subcommand, after_help = CA_HELP)]
     Ca(CaCommand),
-    /// Show this program's version and the running agent's.
+    /// Show the versions of this program and of the running agent.
     #[command(after_help = VERSION_HELP)]
     Version(VersionArgs),
 }
 
-/// Form of log lines.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, ValueEnum)]
 pub enum LogFormat {
-    /// For people and the journal.
+    /// Plain text, for terminals and the journal.
     #[default]
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
-/// What is logged, and how.
+/// Logging options.
 #[derive(Clone, PartialEq, Eq, Debug, Default, ClapArgs)]
 pub struct LogArgs {
-    /// What to log, instead of `log` in the configuration: a level, or module=level, separated by commas.
+    /// Log filter, overriding `log` in agent.toml: a comma-separated list of LEVEL or MODULE=LEVEL.
     #[arg(long, env = "LVS_AGENT_LOG", hide_env_values = true, value_name = "FILTER", value_parser = crate::config::agent::log_filter)]
     pub log: Option<String>,
-    /// Form of the log's lines.
+    /// Log format.
     #[arg(
         long,
         env = "LVS_AGENT_LOG_FORMAT",
@@ -231,12 +227,12 @@ pub struct LogArgs {
 }
 
 impl Args {
-    /// Where this node's configuration is.
+    /// Returns the path of agent.toml.
     pub fn config_path(&self) -> PathBuf {
         self.config.clone().unwrap_or_else(|| crate::config::agent::DEFAULT_FILE.into())
     }
 
-    /// The arguments with which a guard that was started with `log` starts another of the agent's processes.
+    /// Returns the arguments with which the guard starts the child `process`.
     pub fn for_child(&self, process: &str, log: &LogArgs) -> Vec<OsString> {
         let mut words: Vec<OsString> = vec![process.into()];
         words.extend(["--config".into(), self.config_path().into_os_string()]);
@@ -256,19 +252,20 @@ impl Args {
 /// Arguments of `status`.
 #[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
 pub struct StatusArgs {
-    /// This service alone, with all of its servers. Without it a large cluster shows the services of which a server is out.
+    /// Show only this service, with all its servers. By default, a large cluster shows only
+    /// services with a server out of rotation.
     #[arg(long, value_name = "NAME")]
     pub service: Option<ServiceName>,
-    /// What each observer finds of each server, as a table.
+    /// Show each checker's result for each server, as a table.
     #[arg(long, conflicts_with = "json")]
     pub matrix: bool,
-    /// Also show standing advice on the design of the cluster.
+    /// Also show advice on the design of the cluster.
     #[arg(long)]
     pub advice: bool,
-    /// One JSON object on one line.
+    /// Print JSON.
     #[arg(long)]
     pub json: bool,
-    /// Again and again, every 2 seconds or as given, until interrupted.
+    /// Refresh until interrupted [default: every 2 seconds].
     #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "2", value_parser = seconds)]
     pub watch: Option<Duration>,
 }
@@ -276,10 +273,10 @@ pub struct StatusArgs {
 /// Arguments of `verify`.
 #[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
 pub struct VerifyArgs {
-    /// Only as this node sees it.
+    /// Run the checks on this node only.
     #[arg(long, value_name = "NAME")]
     pub node: Option<NodeName>,
-    /// One JSON object on one line.
+    /// Print JSON.
     #[arg(long)]
     pub json: bool,
 }
@@ -290,20 +287,20 @@ pub struct PlanArgs {
     /// The cluster file; `-` for stdin.
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
-    /// One JSON object: the revision compared with, the changes and the warnings.
+    /// Print JSON: the base revision, changes and warnings.
     #[arg(long, conflicts_with = "offline")]
     pub json: bool,
-    /// Exit with 10 when there are changes.
+    /// Exit with 10 if there are changes.
     #[arg(long, conflicts_with = "offline")]
     pub exit_code: bool,
-    /// Exit with 5 when there are warnings; counts more than --exit-code.
+    /// Exit with 5 if there are warnings. Takes precedence over --exit-code.
     #[arg(long, conflicts_with = "offline")]
     pub strict: bool,
-    /// Only check the file, without asking the agent.
+    /// Only validate the file, without contacting the agent.
     #[arg(long)]
     pub offline: bool,
-    /// Take a file without any `[[vip]]`, too, which would delete all rules, and do not warn of
-    /// services that go or lose all servers.
+    /// Allow a file without any `[[vip]]`, which would delete the whole configuration. Also
+    /// suppresses warnings about services that are removed or lose all servers.
     #[arg(long)]
     pub prune: bool,
 }
@@ -314,17 +311,17 @@ pub struct ApplyArgs {
     /// The cluster file; `-` for stdin.
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
-    /// One JSON object: the new revision, what changed, and the warnings.
+    /// Print JSON: the new revision, changes and warnings.
     #[arg(long)]
     pub json: bool,
-    /// Refuse if the cluster's rules are not at this revision (`plan` shows it).
+    /// Refuse unless the configuration is at this revision, as shown by `plan`.
     #[arg(long, value_name = "N")]
     pub if_revision: Option<u64>,
-    /// Take a file without any `[[vip]]`, too: it deletes all rules of the cluster. Do not warn of
-    /// services that go or lose all servers.
+    /// Allow a file without any `[[vip]]`, which deletes the whole configuration. Also suppresses
+    /// warnings about services that are removed or lose all servers.
     #[arg(long)]
     pub prune: bool,
-    /// Refuse, and change nothing, if there are warnings.
+    /// Refuse the file if there are warnings.
     #[arg(long)]
     pub strict: bool,
 }
@@ -340,7 +337,7 @@ pub struct ExportArgs {
 /// Arguments of `version`.
 #[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
 pub struct VersionArgs {
-    /// One JSON object.
+    /// Print JSON.
     #[arg(long)]
     pub json: bool,
 }
@@ -357,7 +354,7 @@ fn seconds(text: &str) -> Result<Duration, String> {
 fn server(text: &str) -> Result<String, String> {
     match text.rsplit_once(':') {
         Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0) => Ok(text.to_owned()),
-        _ => Err("use an address or a name and the port, for example 10.0.0.11:7443".to_owned()),
+        _ => Err("use HOST:PORT, for example 10.0.0.11:7443".to_owned()),
     }
 }
 

@@ -1,4 +1,4 @@
-//! One exchange with an agent: a connection, a request, its answer.
+//! Connects to an agent and performs one HTTP exchange.
 
 use super::error::ClientError;
 use crate::{
@@ -19,21 +19,20 @@ use tokio::{
     time::timeout,
 };
 
-/// How long a connection and its handshake may take, per address.
+/// Timeout for the TCP connect and for the TLS handshake, per address.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
-/// Most addresses of one host name that are tried.
+/// Maximum number of addresses tried for one host name.
 const MAX_ADDRESSES: usize = 4;
 
-/// A remote agent, with the credentials that prove this client to it and it to this client.
+/// A remote agent and the credentials for mutual TLS with it.
 #[derive(Clone, Debug)]
 pub struct RemoteAgent {
-    /// `HOST:PORT`, the host an address or a name.
+    /// `HOST:PORT`, where the host is an address or a name.
     pub name: String,
-    /// Our certificate, and the CAs that the agent's must be of.
+    /// The client certificate, and the CAs trusted to sign the agent's.
     pub credentials: Credentials,
 }
 
-/// Where the agent is.
 #[derive(Clone, Debug)]
 pub(super) enum AgentEndpoint {
     Socket(PathBuf),
@@ -41,7 +40,7 @@ pub(super) enum AgentEndpoint {
 }
 
 impl AgentEndpoint {
-    /// The answer's body, if it is 200.
+    /// Returns the response body if the status is 200.
     pub(super) async fn exchange(&self, method: Method, path: &str, body: Bytes) -> Result<Bytes, ClientError> {
         let request = Request::builder()
             .method(method)
@@ -69,15 +68,15 @@ impl AgentEndpoint {
 impl RemoteAgent {
     async fn connect(&self) -> Result<TlsStream, ClientError> {
         let unreachable = |source| ClientError::ServerNotReachable { server: self.name.clone(), source };
-        // This program is statically linked, so it resolves only the names that the C library finds in files.
-        let nameless = |error: io::Error| io::Error::new(error.kind(), format!("{error}; name its address instead"));
+        // The binary is statically linked, so it resolves only names that libc finds in files.
+        let nameless = |error: io::Error| io::Error::new(error.kind(), format!("{error}; use its IP address instead"));
         let addresses = lookup_host(&self.name).await.map_err(|error| unreachable(nameless(error)))?;
-        let mut last = io::Error::new(io::ErrorKind::NotFound, "its name has no address");
+        let mut last = io::Error::new(io::ErrorKind::NotFound, "the name resolves to no address");
         for address in addresses.take(MAX_ADDRESSES) {
             match timeout(CONNECT_DEADLINE, TcpStream::connect(address)).await {
                 Ok(Ok(stream)) => return self.shake_hands(stream).await,
                 Ok(Err(error)) => last = error,
-                Err(_) => last = io::Error::new(io::ErrorKind::TimedOut, "no answer"),
+                Err(_) => last = io::Error::new(io::ErrorKind::TimedOut, "connection timed out"),
             }
         }
         Err(unreachable(last))
@@ -86,16 +85,16 @@ impl RemoteAgent {
     async fn shake_hands(&self, stream: TcpStream) -> Result<TlsStream, ClientError> {
         let unreachable = |source| ClientError::ServerNotReachable { server: self.name.clone(), source };
         let shaken = timeout(CONNECT_DEADLINE, handshake::connect(stream, &self.credentials)).await;
-        let shaken = shaken.map_err(|_| unreachable(io::Error::new(io::ErrorKind::TimedOut, "no TLS handshake")))?;
+        let shaken = shaken.map_err(|_| unreachable(io::Error::new(io::ErrorKind::TimedOut, "TLS handshake timed out")))?;
         let (stream, certificate) = shaken.map_err(|error| match error.kind() {
             io::ErrorKind::InvalidData => self.not_trusted(error.to_string()),
             _ => unreachable(error),
         })?;
         match certificate.subject {
             Subject::Node { .. } => Ok(stream),
-            // An identity of the same CA must not pass for an agent.
+            // A remote identity signed by the same CA must not be accepted as an agent.
             Subject::Identity { name, .. } => {
-                Err(self.not_trusted(format!("it shows the certificate of the remote identity {name}, not a node's")))
+                Err(self.not_trusted(format!("it presented the certificate of remote identity {name}, not a node certificate")))
             }
         }
     }
@@ -104,7 +103,8 @@ impl RemoteAgent {
         ClientError::NotTrusted { server: self.name.clone(), why }
     }
 
-    /// An exchange that broke off. In TLS 1.3 a server refuses the client's certificate only at this point.
+    /// Classifies a failed exchange. In TLS 1.3, the client learns only now that the server
+    /// rejected its certificate.
     fn broken(&self, error: &hyper::Error) -> ClientError {
         let mut cause = error.source();
         let io = loop {
@@ -121,7 +121,7 @@ impl RemoteAgent {
                 self.not_trusted(handshake::explain(io::Error::new(io.kind(), tls.clone())).to_string())
             }
             Some(io) => {
-                let source = io::Error::new(io.kind(), format!("the connection broke: {io}"));
+                let source = io::Error::new(io.kind(), format!("connection lost: {io}"));
                 ClientError::ServerNotReachable { server: self.name.clone(), source }
             }
             None => ClientError::Protocol(error.to_string()),
@@ -129,7 +129,7 @@ impl RemoteAgent {
     }
 }
 
-/// The outer error is the connection's, the inner one the agent's.
+/// The outer error is a transport error; the inner one comes from the agent.
 async fn over<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
     stream: S,
     request: Request<Full<Bytes>>,
@@ -150,6 +150,6 @@ async fn over<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
 fn refused(code: StatusCode, bytes: &[u8]) -> ClientError {
     match serde_json::from_slice(bytes) {
         Ok(body) => ClientError::Refused { code: code.as_u16(), body },
-        Err(_) => ClientError::Protocol(format!("HTTP status {code} without an explanation")),
+        Err(_) => ClientError::Protocol(format!("HTTP status {code} without an error message")),
     }
 }

@@ -1,4 +1,4 @@
-//! Upgrade, backup and recovery, for tests: a finished cluster that has its quorum.
+//! Fake upgrade, backup and recovery: a fully upgraded cluster with quorum.
 
 use super::Fake;
 use crate::{

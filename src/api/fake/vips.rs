@@ -1,4 +1,4 @@
-//! Moving VIP groups and emptying nodes, for tests: the status says what was asked for.
+//! Fake switchover and node maintenance, which only update the status.
 
 use super::Fake;
 use crate::{
@@ -12,7 +12,7 @@ use async_trait::async_trait;
 
 #[async_trait]
 impl VipsAdmin for Fake {
-    /// Only where a director is named.
+    /// Succeeds only if a target director is given.
     async fn switch_over(&self, request: SwitchoverRequest) -> Result<SwitchoverAnswer, AdminError> {
         self.inside()?;
         let to = request.to.ok_or_else(|| AdminError::Refused("no other director can take it now".to_owned()))?;
@@ -37,7 +37,7 @@ impl VipsAdmin for Fake {
         Ok(NodeMaintenanceAnswer { node, on, moves: Vec::new(), servers: Vec::new(), warnings: Vec::new(), log_index: 0 })
     }
 
-    /// Always d2, which knows all but two connections.
+    /// Always returns d2, with all but two connections synced.
     async fn next_holder(&self, _group: VipName) -> Result<Option<NextHolder>, AdminError> {
         self.inside()?;
         let connections = MovedConnections { open: 820, known: Some(818), opening: 3 };

@@ -1,4 +1,4 @@
-//! The admin protocol over real TLS on the loopback interface.
+//! Tests of the admin API over TLS on the loopback interface.
 
 use super::*;
 use crate::api::SecurityAdmin;
@@ -27,14 +27,14 @@ fn client(address: SocketAddr, presented: Option<Presented>, trusts: &Fake) -> C
     Client::remote(RemoteAgent { name: address.to_string(), credentials })
 }
 
-/// A certificate of this cluster's CA that ends after an hour, or ended `ago`.
+/// Creates a one-hour certificate from this cluster's CA, issued `ago` in the past.
 fn certificate(fake: &Fake, name: &str, access: Access, ago: Duration) -> Presented {
     let (lifetime, now) = (Duration::from_secs(3600), BootClock.unix_now() - ago);
     let (leaf, key) = fake.authority.make_identity("c1", &name.parse().unwrap(), access, lifetime, now).unwrap();
     Presented { chain: vec![leaf.der], key }
 }
 
-/// A client with an identity that the agent knows.
+/// Creates a client with a registered identity.
 async fn registered(fake: &Fake, address: SocketAddr, name: &str, access: Access) -> Client {
     client(address, Some(identity(fake, name, access).await), fake)
 }
@@ -42,7 +42,7 @@ async fn registered(fake: &Fake, address: SocketAddr, name: &str, access: Access
 async fn identity(fake: &Fake, name: &str, access: Access) -> Presented {
     let request = IdentityRequest { name: name.parse().unwrap(), access, ttl_s: 3600 };
     let bundle = fake.make_identity(request).await.unwrap().bundle;
-    // Several tests of this process use the same name at the same time.
+    // Concurrent tests use the same identity name.
     let file = std::env::temp_dir().join(format!("lvs-agent-{}-{name}-{:x}.pem", std::process::id(), rand::random::<u64>()));
     std::fs::write(&file, bundle).unwrap();
     let (mut chain, key) = crate::link::io::files::external(&file, &file).unwrap();
@@ -74,7 +74,7 @@ fn distrust<T: std::fmt::Debug>(answer: Result<T, ClientError>) -> String {
 }
 
 #[tokio::test]
-async fn who_may_look_may_not_change() {
+async fn read_only_identity_cannot_change() {
     let fake = Arc::new(Fake::default());
     let address = start(&fake).await;
     let looker = registered(&fake, address, "grafana", Access::ReadOnly).await;
@@ -82,7 +82,7 @@ async fn who_may_look_may_not_change() {
     assert_eq!(looker.version().await.unwrap(), Version::this());
     assert!(looker.export().await.unwrap().contains("revision 0"));
     let (code, why) = refusal(looker.apply(&apply_request(WEB)).await);
-    assert_eq!((code, why.contains("grafana may only look")), (403, true), "{why}");
+    assert_eq!((code, why.contains("grafana has read-only access")), (403, true), "{why}");
     assert_eq!(fake.rules.lock().unwrap().0, 0);
     assert_eq!(refusal(looker.make_token(&token_request()).await).0, 403);
     assert_eq!(refusal(looker.tokens().await).0, 403);
@@ -94,7 +94,7 @@ async fn who_may_look_may_not_change() {
 }
 
 #[tokio::test]
-async fn an_export_has_the_keys_of_vrrp_for_administrators_only() {
+async fn export_hides_vrrp_keys_from_read_only_identities() {
     let fake = Arc::new(Fake::default());
     let address = start(&fake).await;
     let key = format!("hex:{}", "0f".repeat(32));
@@ -104,12 +104,12 @@ async fn an_export_has_the_keys_of_vrrp_for_administrators_only() {
     assert!(admin.export().await.unwrap().contains(&key));
     let shown = registered(&fake, address, "grafana", Access::ReadOnly).await.export().await.unwrap();
     assert!(shown.contains("keys = { 1 = \"hidden\" }") && !shown.contains("0f0f"), "{shown}");
-    assert_eq!(refusal(admin.apply(&apply_request(&shown)).await).0, 422, "it would take the key away");
+    assert_eq!(refusal(admin.apply(&apply_request(&shown)).await).0, 422, "applying it would delete the key");
     assert!(admin.export().await.unwrap().contains(&key));
 }
 
 #[tokio::test]
-async fn an_administrator_changes_the_cluster_but_no_nodes_standing() {
+async fn remote_admin_cannot_use_local_only_routes() {
     let fake = Arc::new(Fake::default());
     let address = start(&fake).await;
     let admin = registered(&fake, address, "ann", Access::Admin).await;
@@ -129,7 +129,7 @@ async fn an_administrator_changes_the_cluster_but_no_nodes_standing() {
 }
 
 #[tokio::test]
-async fn a_revoked_identity_is_out_with_its_next_request() {
+async fn revocation_applies_to_the_next_request() {
     let fake = Arc::new(Fake::default());
     let address = start(&fake).await;
     let admin = registered(&fake, address, "ann", Access::Admin).await;
@@ -137,13 +137,13 @@ async fn a_revoked_identity_is_out_with_its_next_request() {
     fake.revoke_identity("ann".parse().unwrap()).await.unwrap();
     let (code, why) = refusal(admin.status().await);
     assert_eq!((code, why.as_str()), (403, "the certificate of ann was revoked"));
-    // The CA has signed it, but nobody has registered it.
+    // Signed by the CA, but not registered.
     let unknown = client(address, Some(certificate(&fake, "bob", Access::Admin, Duration::ZERO)), &fake);
     assert_eq!(refusal(unknown.status().await).0, 403);
 }
 
 #[tokio::test]
-async fn without_a_certificate_every_request_is_told_how_to_get_one() {
+async fn missing_certificate_gets_401_with_a_hint() {
     let fake = Arc::new(Fake::default());
     let address = start(&fake).await;
     let stranger = client(address, None, &fake);
@@ -159,7 +159,7 @@ async fn without_a_certificate_every_request_is_told_how_to_get_one() {
 }
 
 #[tokio::test]
-async fn another_clusters_certificates_count_on_neither_side() {
+async fn both_sides_reject_another_clusters_certificate() {
     let (fake, other) = (Arc::new(Fake::default()), Fake::default());
     let address = start(&fake).await;
     let foreign = client(address, Some(certificate(&other, "ann", Access::Admin, Duration::ZERO)), &fake);
@@ -174,7 +174,7 @@ async fn another_clusters_certificates_count_on_neither_side() {
 }
 
 #[tokio::test]
-async fn a_body_that_is_too_long_is_refused_with_an_answer() {
+async fn oversized_body_gets_413() {
     let fake = Arc::new(Fake::default());
     let address = start(&fake).await;
     let admin = registered(&fake, address, "ann", Access::Admin).await;
@@ -183,9 +183,9 @@ async fn a_body_that_is_too_long_is_refused_with_an_answer() {
 }
 
 #[tokio::test]
-async fn nobody_there_and_nobody_who_speaks_tls_are_told_apart_from_distrust() {
+async fn connection_failures_are_not_trust_errors() {
     let fake = Fake::default();
-    // Bound by who does not listen, so that no other test takes the port.
+    // Bound but not listening, so that no other test takes the port.
     let nobody = tokio::net::TcpSocket::new_v4().unwrap();
     nobody.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let address = nobody.local_addr().unwrap();
@@ -197,14 +197,14 @@ async fn nobody_there_and_nobody_who_speaks_tls_are_told_apart_from_distrust() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_dawdles_is_cut_off() {
+async fn slow_clients_are_disconnected() {
     let fake = Arc::new(Fake::default());
     let address = start(&fake).await;
     let begun = tokio::time::Instant::now();
     let mut idle = TcpStream::connect(address).await.unwrap();
     let mut answer = Vec::new();
     let _ = idle.read_to_end(&mut answer).await;
-    assert_eq!(answer, b"", "no handshake, no answer");
+    assert_eq!(answer, b"", "no response without a handshake");
     assert!(begun.elapsed() >= HANDSHAKE_DEADLINE, "{:?}", begun.elapsed());
 
     let trust = Trust::Authorities(vec![fake.authority.certificate().to_vec()]);
@@ -218,7 +218,7 @@ async fn who_dawdles_is_cut_off() {
 }
 
 #[tokio::test]
-async fn who_is_revoked_while_its_request_is_on_its_way_changes_nothing() {
+async fn revocation_during_a_request_rejects_it() {
     let fake = Arc::new(Fake::default());
     let address = start(&fake).await;
     let trust = Trust::Authorities(vec![fake.authority.certificate().to_vec()]);
@@ -232,7 +232,7 @@ async fn who_is_revoked_while_its_request_is_on_its_way_changes_nothing() {
     stream.write_all(head.as_bytes()).await.unwrap();
     let mut go_on = [0; 25];
     stream.read_exact(&mut go_on).await.unwrap();
-    assert!(go_on.starts_with(b"HTTP/1.1 100"), "the head was good: {}", String::from_utf8_lossy(&go_on));
+    assert!(go_on.starts_with(b"HTTP/1.1 100"), "the head should be accepted: {}", String::from_utf8_lossy(&go_on));
     fake.revoke_identity("ann".parse().unwrap()).await.unwrap();
     stream.write_all(body.as_bytes()).await.unwrap();
     let mut answer = Vec::new();
@@ -243,7 +243,7 @@ async fn who_is_revoked_while_its_request_is_on_its_way_changes_nothing() {
 }
 
 #[tokio::test]
-async fn one_address_cannot_take_all_places() {
+async fn one_address_cannot_take_all_slots() {
     let fake = Arc::new(Fake::default());
     let address = start(&fake).await;
     let mut idle = Vec::new();
@@ -259,11 +259,11 @@ async fn one_address_cannot_take_all_places() {
     let mut elsewhere = elsewhere.connect(address).await.unwrap();
     elsewhere.write_all(b"not tls, but it is read and answered with an alert\r\n\r\n").await.unwrap();
     let _ = elsewhere.read_to_end(&mut answer).await;
-    assert!(!answer.is_empty(), "there is a place for another address");
+    assert!(!answer.is_empty(), "another address should still get a slot");
 }
 
 #[tokio::test]
-async fn the_answer_reaches_who_sends_all_before_reading() {
+async fn response_reaches_a_client_that_writes_first() {
     let fake = Arc::new(Fake::default());
     let address = start(&fake).await;
     let mut rude = TcpStream::connect(address).await.unwrap();
@@ -275,7 +275,7 @@ async fn the_answer_reaches_who_sends_all_before_reading() {
 }
 
 #[tokio::test]
-async fn a_long_head_is_refused() {
+async fn oversized_head_gets_431() {
     let fake = Arc::new(Fake::default());
     let address = start(&fake).await;
     let trust = Trust::Authorities(vec![fake.authority.certificate().to_vec()]);

@@ -1,4 +1,4 @@
-//! The routes of upgrade, backup and recovery.
+//! Handlers for upgrade, backup and recovery.
 
 use super::{Api, JsonBody, aside, look, read};
 use crate::{
@@ -29,7 +29,7 @@ pub(super) async fn recover(
 ) -> Result<Json<RecoverAnswer>, FailureResponse> {
     let Json(request) = body?;
     if !request.confirmed {
-        return Err(AdminError::Unconfirmed("shut the lost voters down for good, then send `confirmed`".to_owned()).into());
+        return Err(AdminError::Unconfirmed("shut down the lost voters permanently, then send `confirmed`".to_owned()).into());
     }
     let backup = aside(move || request.file().map(|file| Backup::decode(&file)).transpose()).await?;
     let backup = backup.map_err(|error| AdminError::Invalid(format!("the file {error}")))?;

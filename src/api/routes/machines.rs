@@ -1,4 +1,4 @@
-//! The routes about what the nodes' machines are like.
+//! Handlers for `verify` and the IPVS routes.
 
 use super::{Api, JsonBody, UrlQuery, look};
 use crate::{

@@ -1,4 +1,4 @@
-//! The routes about which director holds what.
+//! Handlers for switchover and node maintenance.
 
 use super::{Api, JsonBody, UrlQuery, look};
 use crate::api::{
@@ -37,7 +37,7 @@ pub(super) async fn next_holder(
     look(api.admin.next_holder(group)).await.map(Json)
 }
 
-/// All groups of the cluster may have to go. Without rules there is nothing to move, and the request is refused at once.
+/// Allows time for every VIP group to move. Outside a cluster the request fails immediately anyway.
 async fn deadline(api: &Api) -> Duration {
     switchover_deadline(api.admin.rules().await.map_or(0, |(_, rules)| rules.vips.len()))
 }
@@ -52,7 +52,7 @@ mod tests {
     use std::sync::Arc;
 
     #[tokio::test]
-    async fn the_more_groups_there_are_the_longer_their_move_may_take() {
+    async fn switchover_timeout_grows_with_the_group_count() {
         let fake = Arc::new(Fake::default());
         let api = Api::new(fake.clone());
         let none = deadline(&api).await;

@@ -1,4 +1,4 @@
-//! The admin protocol over a real socket.
+//! Tests of the admin API over a unix socket.
 
 use super::*;
 use crate::api::{MembersAdmin, SecurityAdmin};
@@ -43,7 +43,7 @@ fn body(error: &str) -> ErrorBody {
     ErrorBody { error: error.to_owned(), details: Vec::new() }
 }
 
-/// Sends bytes as they are; gives the whole answer.
+/// Sends a raw request and returns the whole response.
 async fn raw(socket: &Path, request: &str) -> String {
     let mut stream = UnixStream::connect(socket).await.unwrap();
     stream.write_all(request.as_bytes()).await.unwrap();
@@ -53,7 +53,7 @@ async fn raw(socket: &Path, request: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_plan_an_apply_and_an_export_fit_together() {
+async fn plan_apply_and_export_round_trip() {
     let (place, fake) = (SocketDir::new("apply"), Arc::new(Fake::default()));
     let (client, _shutdown, _server) = start(&place, &fake);
     let plan = client.plan(&plan_request(WEB)).await.unwrap();
@@ -75,7 +75,7 @@ async fn a_plan_an_apply_and_an_export_fit_together() {
 }
 
 #[tokio::test]
-async fn the_next_holder_of_a_group_is_told_with_what_it_knows_of_connections() {
+async fn next_holder_reports_synced_connections() {
     let (place, fake) = (SocketDir::new("next-holder"), Arc::new(Fake::default()));
     let (client, _shutdown, _server) = start(&place, &fake);
     let next = client.next_holder(&"web".parse().unwrap()).await.unwrap().unwrap();
@@ -83,7 +83,7 @@ async fn the_next_holder_of_a_group_is_told_with_what_it_knows_of_connections() 
 }
 
 #[tokio::test]
-async fn a_strict_apply_is_refused_with_every_warning_before_anything_is_changed() {
+async fn strict_apply_with_warnings_changes_nothing() {
     let (place, fake) = (SocketDir::new("strict"), Arc::new(Fake::default()));
     let (client, _shutdown, _server) = start(&place, &fake);
     let warning = Warning::ServerIsNoMember {
@@ -95,18 +95,18 @@ async fn a_strict_apply_is_refused_with_every_warning_before_anything_is_changed
     assert_eq!(client.plan(&plan_request(WEB)).await.unwrap().warnings, std::slice::from_ref(&warning));
     let strict = ApplyRequest { strict: true, ..apply_request(WEB, None) };
     let Err(ClientError::Refused { code: 409, body }) = client.apply(&strict).await else { panic!("not refused") };
-    assert_eq!(body.error, "refused because of --strict: nothing is changed");
+    assert_eq!(body.error, "refused because of --strict: nothing was changed");
     assert!(body.details[0].starts_with("warning: server http/r9: no member of the cluster is at 10.0.0.99"), "{body:?}");
     assert_eq!(fake.rules.lock().unwrap().0, 0);
     let applied = client.apply(&apply_request(WEB, None)).await.unwrap();
     assert_eq!((applied.revision, applied.warnings), (1, vec![warning]));
     fake.warnings.lock().unwrap().clear();
     client.apply(&ApplyRequest { strict: true, prune: true, ..apply_request("", None) }).await.unwrap();
-    assert_eq!(fake.rules.lock().unwrap().0, 2, "nothing to be warned of");
+    assert_eq!(fake.rules.lock().unwrap().0, 2, "no warnings are left");
 }
 
 #[tokio::test]
-async fn a_wrong_file_is_refused_whole_with_every_problem() {
+async fn invalid_file_is_refused_with_all_problems() {
     let (place, fake) = (SocketDir::new("wrong"), Arc::new(Fake::default()));
     let (client, _shutdown, _server) = start(&place, &fake);
     let (code, body) = refusal(client.apply(&apply_request(&format!("{WEB}colour = 1\nport = 2\n"), None)).await);
@@ -116,7 +116,7 @@ async fn a_wrong_file_is_refused_whole_with_every_problem() {
 }
 
 #[tokio::test]
-async fn each_reason_has_its_http_status() {
+async fn errors_map_to_http_statuses() {
     let (place, fake) = (SocketDir::new("codes"), Arc::new(Fake::default()));
     let (client, _shutdown, _server) = start(&place, &fake);
     assert_eq!(refusal(client.init(&InitRequest::default()).await).0, 409);
@@ -140,7 +140,7 @@ async fn each_reason_has_its_http_status() {
 }
 
 #[tokio::test]
-async fn tokens_nodes_keys_and_identities_have_their_requests() {
+async fn token_node_key_and_identity_routes_work() {
     let (place, fake) = (SocketDir::new("security"), Arc::new(Fake::default()));
     let (client, _shutdown, _server) = start(&place, &fake);
     let roles = Roles::new([Role::Director, Role::RealServer]).unwrap();
@@ -152,7 +152,7 @@ async fn tokens_nodes_keys_and_identities_have_their_requests() {
     client.set_roles(&"r3".parse().unwrap(), &roles).await.unwrap();
     assert_eq!(client.status().await.unwrap().nodes[4].roles, roles);
     client.remove_node(&"r3".parse().unwrap()).await.unwrap();
-    assert_eq!(refusal(client.remove_node(&"r3".parse().unwrap()).await), (409, body("no node is called r3")));
+    assert_eq!(refusal(client.remove_node(&"r3".parse().unwrap()).await), (409, body("no node named r3")));
     client.allow_node(&"r3".parse().unwrap()).await.unwrap();
     let (code, said) = refusal(client.allow_node(&"r3".parse().unwrap()).await);
     assert_eq!((code, said.error.contains("r3 is not barred")), (409, true), "{said:?}");
@@ -169,7 +169,7 @@ async fn tokens_nodes_keys_and_identities_have_their_requests() {
 }
 
 #[tokio::test]
-async fn values_out_of_their_bounds_are_refused() {
+async fn out_of_range_values_are_refused() {
     let (place, fake) = (SocketDir::new("bounds"), Arc::new(Fake::default()));
     let (client, _shutdown, _server) = start(&place, &fake);
     let roles = Roles::new([Role::Witness]).unwrap();
@@ -204,7 +204,7 @@ async fn values_out_of_their_bounds_are_refused() {
 }
 
 #[tokio::test]
-async fn outside_a_cluster_the_status_says_what_to_do() {
+async fn status_outside_a_cluster_gives_the_next_step() {
     let (place, fake) = (SocketDir::new("outside"), Arc::new(Fake { outside: true, ..Fake::default() }));
     let (client, _shutdown, _server) = start(&place, &fake);
     let status = client.status().await.unwrap();
@@ -213,17 +213,16 @@ async fn outside_a_cluster_the_status_says_what_to_do() {
     assert_eq!(client.version().await.unwrap(), Version::this());
 }
 
-/// A deadline that passes soon.
 const SOON: Duration = Duration::from_millis(20);
 
 #[tokio::test]
-async fn a_change_runs_to_its_end_without_its_client_and_others_wait_for_their_turn() {
+async fn change_outlives_its_client_and_blocks_others() {
     let fake = Arc::new(Fake::default());
     let api = Api::new(fake.clone());
     let admin = fake.clone();
     let seeds = vec!["10.0.0.11:7400".parse().unwrap()];
     let gone = timeout(SOON, api.change(JOIN_DEADLINE, async move { admin.join(seeds, None).await })).await;
-    assert!(gone.is_err(), "the client went away first");
+    assert!(gone.is_err(), "the client should disconnect first");
     let second = api.change(SOON, async { Ok(()) }).await.unwrap_err();
     assert_eq!(second.code, StatusCode::SERVICE_UNAVAILABLE);
     fake.gate.notify_one();
@@ -232,22 +231,22 @@ async fn a_change_runs_to_its_end_without_its_client_and_others_wait_for_their_t
 }
 
 #[tokio::test]
-async fn a_change_without_a_result_in_time_says_so_and_does_not_block_the_next_for_good() {
+async fn timed_out_change_releases_the_lock() {
     let api = Api::new(Arc::new(Fake::default()));
     let late = api.change::<()>(SOON, std::future::pending()).await.unwrap_err();
     assert_eq!(late.code, StatusCode::GATEWAY_TIMEOUT);
-    assert!(late.body.error.contains("look at `lvs-agent status` before you try again"), "{:?}", late.body);
+    assert!(late.body.error.contains("check `lvs-agent status` before retrying"), "{:?}", late.body);
     assert!(api.change(CHANGE_DEADLINE, async { Ok(()) }).await.is_ok());
 }
 
 #[tokio::test]
-async fn only_a_dead_agents_socket_is_taken_over() {
+async fn only_a_stale_socket_is_replaced() {
     let (place, fake) = (SocketDir::new("stale"), Arc::new(Fake::default()));
     let (_client, shutdown, server) = start(&place, &fake);
     assert!(matches!(AdminListener::bind(&place.socket()), Err(BindError::InUse(_))));
     shutdown.cancel();
     server.await.unwrap();
-    assert!(!place.socket().exists(), "the socket is removed at the end");
+    assert!(!place.socket().exists(), "the socket is removed at shutdown");
     // A dead agent leaves its socket behind.
     drop(std::os::unix::net::UnixListener::bind(place.socket()).unwrap());
     assert!(matches!(Client::new(place.socket()).status().await, Err(ClientError::NotReachable { .. })));
@@ -260,7 +259,7 @@ async fn only_a_dead_agents_socket_is_taken_over() {
 }
 
 #[tokio::test]
-async fn serving_ends_while_a_client_dawdles() {
+async fn shutdown_does_not_wait_for_slow_clients() {
     let (place, fake) = (SocketDir::new("dawdle"), Arc::new(Fake::default()));
     let (_client, shutdown, server) = start(&place, &fake);
     let mut slow = UnixStream::connect(place.socket()).await.unwrap();

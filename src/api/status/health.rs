@@ -1,4 +1,4 @@
-//! The overall health of a cluster, and how conditions enter a status.
+//! Overall cluster health, and adding conditions to a status.
 
 use super::Status;
 use crate::{
@@ -13,7 +13,7 @@ use std::fmt;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Health {
-    /// There is no warning and no critical condition.
+    /// No warnings and no critical conditions.
     Ok,
     /// See [`Severity::Warning`].
     Warning,
@@ -25,7 +25,7 @@ pub enum Health {
 }
 
 impl Health {
-    /// The health that these conditions amount to.
+    /// Returns the health that corresponds to the worst of `conditions`.
     pub fn of<'a>(conditions: impl IntoIterator<Item = &'a Condition>) -> Self {
         match conditions.into_iter().map(|condition| condition.severity).max() {
             Some(Severity::Critical) => Self::Critical,
@@ -36,7 +36,7 @@ impl Health {
 }
 
 impl Status {
-    /// Adds a problem of the answering node that dates from `since_unix_ms`.
+    /// Adds a problem of the responding node that began at `since_unix_ms`.
     pub fn add(&mut self, problem: &dyn Problem, since_unix_ms: u64) {
         let condition = Condition::local(problem, &self.this, since_unix_ms);
         self.add_line(&condition);
@@ -83,7 +83,7 @@ impl Problem for NoMember<'_> {
     fn fix(&self) -> String {
         match self.0 {
             AdminError::NotInCluster => "run `lvs-agent init`, or `lvs-agent join SEED --token TOKEN`",
-            _ => "the agent retries; see `journalctl -u lvs-agent`",
+            _ => "the agent keeps retrying; see `journalctl -u lvs-agent`",
         }
         .to_owned()
     }

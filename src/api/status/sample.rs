@@ -1,4 +1,4 @@
-//! A status with everything in it, for tests of what shows it.
+//! A fully populated status, for rendering tests.
 
 use super::*;
 use crate::model::{Protocol, Scheduler};
@@ -6,7 +6,7 @@ use crate::model::{Scope, Severity};
 use std::net::Ipv4Addr;
 
 fn name<T: std::str::FromStr<Err: std::fmt::Debug>>(text: &str) -> T {
-    text.parse().expect("samples use proper names")
+    text.parse().expect("sample names are valid")
 }
 
 fn node(text: &str, last: u8, role: crate::model::Role, reachable: bool) -> NodeStatus {
@@ -71,7 +71,7 @@ fn server(text: &str, last: u8, votes: Vec<VoteStatus>) -> ServerStatus {
         state: Pool::In,
         verdict: VerdictStatus::Up,
         verdict_age_ms: None,
-        why: "3 of 3 observers say up".to_owned(),
+        why: "3 of 3 checkers report up".to_owned(),
         steady_ms: None,
         in_place: true,
         agentless: false,
@@ -86,19 +86,19 @@ fn up(observer: &str) -> VoteStatus {
     vote(observer, ObservationStatus::Up, "200 in 1 ms", true)
 }
 
-/// Three real servers behind two directors: one server is down, one has no VIP in place, one node is away.
+/// Two directors and three real servers: r2 is down, and r3 is unreachable and lacks its VIP.
 pub(crate) fn status() -> Status {
     use crate::model::Role::{Director, RealServer};
     let refused = "connection refused";
     let r1 = ServerStatus {
-        local: Some(LocalView { state: ObservationStatus::Down, reason: "no answer in 500ms".to_owned() }),
-        ..server("r1", 21, vec![vote("d1", ObservationStatus::Down, "no answer in 500ms", true), up("d2"), up("r2")])
+        local: Some(LocalView { state: ObservationStatus::Down, reason: "timeout after 500ms".to_owned() }),
+        ..server("r1", 21, vec![vote("d1", ObservationStatus::Down, "timeout after 500ms", true), up("d2"), up("r2")])
     };
     let r2 = ServerStatus {
         state: Pool::Out,
         verdict: VerdictStatus::Down,
         verdict_age_ms: Some(133_000),
-        why: "2 of 3 observers say down: connection refused".to_owned(),
+        why: "2 of 3 checkers report down: connection refused".to_owned(),
         local: Some(LocalView { state: ObservationStatus::Down, reason: refused.to_owned() }),
         ..server(
             "r2",
@@ -113,7 +113,7 @@ pub(crate) fn status() -> Status {
     let r3 = ServerStatus {
         state: Pool::Out,
         verdict: VerdictStatus::Undecided,
-        why: "waits for r3 to say that its VIP is in place".to_owned(),
+        why: "waiting for r3 to configure the VIP".to_owned(),
         in_place: false,
         votes: vec![up("d1"), up("d2"), VoteStatus { age_ms: None, ..vote("r1", ObservationStatus::Unknown, "", false) }],
         ..server("r3", 23, Vec::new())
@@ -158,7 +158,7 @@ pub(crate) fn status() -> Status {
             moved_off: Vec::new(),
             less_fit: vec![LessFitDirector { node: name("d2"), fitness: 333, why: "reaches 1 of 3 servers of http".to_owned() }],
             in_place: vec![name("r1"), name("r2")],
-            missing: vec![MissingVip { node: name("r3"), why: "its agent is not heard".to_owned() }],
+            missing: vec![MissingVip { node: name("r3"), why: "its agent is unreachable".to_owned() }],
             vrrp: None,
         }],
         services: vec![ServiceStatus {
@@ -178,29 +178,29 @@ pub(crate) fn status() -> Status {
         foreign: vec!["tcp 192.0.2.9:443 wrr".to_owned()],
         health: Health::Warning,
         conditions: vec![
-            condition("node_unreachable", Severity::Warning, "node r3 is not heard", "check the machine"),
+            condition("node_unreachable", Severity::Warning, "node r3 is unreachable", "check the machine"),
             Condition {
                 scope: Scope::Cluster,
                 subject: "cluster".to_owned(),
                 node: None,
                 advice: true,
-                ..condition("voters_are_real_servers", Severity::Info, "3 of 5 voters are real servers only", "add a witness")
+                ..condition("voters_are_real_servers", Severity::Info, "quorum depends on real servers r1, r2 and r3", "add a witness")
             },
         ],
-        problems: vec!["node r3 is not heard".to_owned()],
-        notes: vec!["3 of 5 voters are real servers only".to_owned()],
+        problems: vec!["node r3 is unreachable".to_owned()],
+        notes: vec!["quorum depends on real servers r1, r2 and r3".to_owned()],
         not_started: None,
         guard_version: Some("0.1.0".to_owned()),
         no_fence: Some("cannot open a socket for nftables: Protocol not supported".to_owned()),
     }
 }
 
-/// The same with every name as long as names can be, and reasons longer than a line.
+/// Like [`status`], with maximum-length names and reasons longer than a line.
 pub(crate) fn status_with_long_names() -> Status {
     let text = serde_json::to_string(&status()).expect("a status is JSON");
     let long = ["d1", "d2", "r1", "r2", "r3", "web", "http"].into_iter().fold(text, |text, short| {
         text.replace(&format!("\"{short}\""), &format!("\"{short}-{}\"", "x".repeat(62 - short.len())))
     });
     let long = long.replace("connection refused", &"connection refused by a peer ".repeat(20));
-    serde_json::from_str(&long.replace("node r3 is not heard", &"y".repeat(300))).expect("still a status")
+    serde_json::from_str(&long.replace("node r3 is unreachable", &"y".repeat(300))).expect("still a status")
 }

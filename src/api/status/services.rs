@@ -1,4 +1,4 @@
-//! Services and their servers in the answer to `GET /v1/status`.
+//! Services and servers in the response of `GET /v1/status`.
 
 use crate::{
     api::maintenance::MaintenanceStatus,
@@ -7,21 +7,18 @@ use crate::{
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 
-/// How many services and servers the rules have.
+/// Service and server totals of the cluster configuration.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct PoolCounts {
-    /// Services.
     pub services: usize,
-    /// Their servers, all together.
     pub servers: usize,
-    /// Those of them that are in their pools.
+    /// Servers in rotation.
     pub servers_in: usize,
 }
 
 /// One service.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ServiceStatus {
-    /// Its name.
     pub name: ServiceName,
     /// The VIP group it is served on.
     pub vip: VipName,
@@ -33,13 +30,13 @@ pub struct ServiceStatus {
     /// Port on the VIP: the lowest of several, or 0 for all ports. `None` where `protocol` is.
     #[serde(default)]
     pub port: Option<u16>,
-    /// How connections are spread.
     pub scheduler: Scheduler,
-    /// Whether a client comes to the same server again, in words; `None`: not by persistence.
+    /// Describes the persistence setting, if any.
     pub persistence: Option<String>,
-    /// How packets reach the servers: each method that one of them has.
+    /// The distinct forwarding methods of its servers.
     pub forward: Vec<String>,
-    /// The check in one line; `None`: every server that has none of its own is taken as healthy.
+    /// A one-line summary of the health check. If `None`, servers without their own check count as
+    /// healthy.
     pub check: Option<String>,
     /// Its servers, by name.
     pub servers: Vec<ServerStatus>,
@@ -51,11 +48,10 @@ pub struct ServiceStatus {
 /// The result of probing a service through its VIP.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct VipProbeStatus {
-    /// The result.
     pub state: VipProbeState,
-    /// The members that it comes from.
+    /// The members that probe it.
     pub probers: Vec<NodeName>,
-    /// Why it fails, or why nobody probes it.
+    /// The reason why it fails or is not probed.
     pub reason: Option<String>,
 }
 
@@ -63,40 +59,35 @@ pub struct VipProbeStatus {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum VipProbeState {
-    /// The probe passes.
     Passing,
-    /// It fails, and so do clients.
+    /// The probe fails, and so do clients.
     Failing,
-    /// It fails, but clients may be served.
+    /// The probe fails, but clients may still be served.
     Doubtful,
-    /// Nobody probes the service.
+    /// No member probes the service.
     Unprobed,
-    /// There is no result for the current holder yet.
+    /// No result yet for the current active director.
     #[serde(other)]
     Unknown,
 }
 
-/// Whether a server gets new connections.
+/// Whether a server is in rotation, that is, receives new connections.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Pool {
-    /// It does, by its weight.
     In,
-    /// It does not.
     Out,
 }
 
-/// The verdict on a server.
+/// The committed health state of a server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum VerdictStatus {
-    /// Committed: up.
     Up,
-    /// Committed: down.
     Down,
-    /// No verdict so far.
+    /// No verdict yet.
     Undecided,
-    /// It has no check.
+    /// The server has no health check.
     Unchecked,
 }
 
@@ -104,15 +95,13 @@ pub enum VerdictStatus {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ObservationStatus {
-    /// It answers.
     Up,
-    /// It answered, but its last probe failed.
+    /// Up, but its last probe failed.
     Suspect,
-    /// It does not answer.
     Down,
     /// The observer has not finished a first round of probes.
     Unknown,
-    /// The observer cannot probe until a person changes something on its node.
+    /// The observer cannot run the check until an operator fixes its node.
     Unable,
 }
 
@@ -121,33 +110,30 @@ pub enum ObservationStatus {
 pub struct ServerStatus {
     /// Its name within the service.
     pub name: ServerName,
-    /// Where it answers.
     pub address: SocketAddr,
     /// As configured.
     pub weight: u16,
-    /// The weight that its check tells instead (`dynamic_weight`); `None`: none.
+    /// The weight reported by its health check (`dynamic_weight`), if any.
     #[serde(default)]
     pub check_weight: Option<u16>,
-    /// The lower weight that the agent on its own machine asks for; `None`: none.
+    /// A lower weight requested by the agent on the server itself, if any.
     #[serde(default)]
     pub own_weight: Option<u16>,
-    /// Its own check in one line, in place of that of its service; `None`: it has none.
+    /// A one-line summary of its own health check, which overrides the service's.
     #[serde(default)]
     pub own_check: Option<String>,
-    /// Whether it gets new connections.
     pub state: Pool,
-    /// The cluster's verdict.
     pub verdict: VerdictStatus,
-    /// For how long the cluster has said that; `None`: that is not known.
+    /// Time since the verdict last changed, if known.
     #[serde(default)]
     pub verdict_age_ms: Option<u64>,
-    /// Why `state` and `verdict` are what they are, in one line.
+    /// A one-line explanation of `state` and `verdict`.
     pub why: String,
     /// Set while the server is flapping: how long a majority must find it continuously up
     /// before it returns to service.
     #[serde(default)]
     pub steady_ms: Option<u64>,
-    /// Its agent says that it has the VIP on `lo`.
+    /// Its agent reports that the VIP is configured on `lo`.
     pub in_place: bool,
     /// No agent is expected on it.
     pub agentless: bool,
@@ -157,7 +143,7 @@ pub struct ServerStatus {
     /// During `slow_start`: the percentage of its weight that the responding director applies.
     #[serde(default)]
     pub slow_start: Option<u8>,
-    /// The answering node's own observation, where it forwards to the server.
+    /// The responding node's own observation, if it forwards to the server.
     pub local: Option<LocalView>,
     /// The vote of each observer.
     pub votes: Vec<VoteStatus>,
@@ -166,36 +152,33 @@ pub struct ServerStatus {
 /// A director's own observation of a server.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct LocalView {
-    /// The observer's result.
     pub state: ObservationStatus,
-    /// Its last probe's result.
+    /// The result of the last probe.
     pub reason: String,
 }
 
 /// One observer's vote.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct VoteStatus {
-    /// The observer.
     pub observer: NodeName,
-    /// Its observation.
     pub state: ObservationStatus,
-    /// Its last probe's result.
+    /// The result of the last probe.
     pub reason: String,
     /// The age of this observation. `None` before the first one, and in large clusters whose
     /// gossip reports only that the server is up.
     pub age_ms: Option<u64>,
-    /// It is alive, so its vote counts.
+    /// The observer is reachable, so its vote counts.
     pub fresh: bool,
-    /// It cannot ask, and the others decide without it.
+    /// The observer cannot run the check, so the others decide without it.
     #[serde(default)]
     pub replaced: bool,
-    /// It is the agent on the server's own machine, which knows whether its process runs.
+    /// The vote comes from the agent on the server itself, which watches its process.
     #[serde(default)]
     pub own: bool,
 }
 
 impl ServerStatus {
-    /// Whether there are observers that decide without those that cannot ask.
+    /// Returns true if any remote observer's vote counts.
     pub fn has_deciding_observers(&self) -> bool {
         self.votes.iter().any(|vote| !vote.own && !vote.replaced)
     }
@@ -204,6 +187,6 @@ impl ServerStatus {
 impl VoteStatus {
     /// The source of the vote, for display.
     pub fn voter(&self) -> String {
-        if self.own { format!("{} itself", self.observer) } else { self.observer.to_string() }
+        if self.own { format!("{} (local)", self.observer) } else { self.observer.to_string() }
     }
 }

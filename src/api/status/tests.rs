@@ -1,7 +1,7 @@
-//! The names of a status's fields in JSON, on which programs rely.
+//! Pins the JSON field names of the status, which scripts rely on.
 
 #[test]
-fn the_field_names_are_the_documented_ones() {
+fn json_field_names_are_stable() {
     let json = serde_json::to_value(super::sample::status()).unwrap();
     let keys = |value: &serde_json::Value| value.as_object().unwrap().keys().cloned().collect::<Vec<_>>().join(" ");
     assert_eq!(
@@ -34,7 +34,7 @@ fn the_field_names_are_the_documented_ones() {
 }
 
 #[test]
-fn a_status_without_protocol_and_port_is_read() {
+fn status_without_protocol_and_port_parses() {
     let mut json = serde_json::to_value(super::sample::status()).unwrap();
     json["services"][0].as_object_mut().unwrap().retain(|key, _| key != "protocol" && key != "port");
     let status: super::Status = serde_json::from_value(json).unwrap();

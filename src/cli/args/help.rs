@@ -1,124 +1,149 @@
-//! Help texts: what a command is for, and examples.
+//! Help texts. Each has a description, then examples, then any details and exit codes.
 
 pub(super) const EXIT_CODES: &str = "\
 Exit codes:
-  0   done
-  1   failed
-  2   wrong usage, or a file or value that is not valid
-  3   the agent on this node, or at --server, cannot be reached
-  4   no quorum, no seed answered, or no result in time
-  5   refused: the cluster, what this node is in it, or a certificate forbids it
-  6   the agent answers, but its node cannot start; `lvs-agent status` says why
+  0   success
+  1   failure
+  2   invalid arguments, file or value
+  3   cannot reach the agent
+  4   no quorum, no seed responded, or timeout
+  5   refused because of the cluster's state, this node's role or the certificate
+  6   the agent is running but its node cannot start; see `lvs-agent status`
   10  plan --exit-code: there are changes
-  11  drain --wait, maintenance on --wait: more connections were left at the timeout
+  11  drain --wait, maintenance on --wait: connections remained at the timeout
 
 Files:
   /etc/lvs-agent/agent.toml   this node's configuration
   /var/lib/lvs-agent          its state and keys
-  /run/lvs-agent/agent.sock   where the agent listens for these commands (root only)
+  /run/lvs-agent/agent.sock   the admin socket (root only)
 
 First steps:
-  lvs-agent configure --roles director         on every node, with its roles; writes agent.toml, starts the service
-  lvs-agent init                               on one director; it prints the next line
-  lvs-agent join 10.0.0.11 --token lvs1_...    on the others, with the address of any member
+  lvs-agent configure --roles director         on every node, with that node's roles
+  lvs-agent init                               on one director; prints the join command
+  lvs-agent join 10.0.0.11 --token lvs1_...    on every other node
   lvs-agent apply cluster.toml                 on a director
   lvs-agent status                             on any node";
 
 pub(super) const CONFIGURE_HELP: &str = "\
-Says what this node is: writes agent.toml and, where systemd runs and the unit lvs-agent.service is installed, enables and starts the service (restarts it, if it ran) \
-and waits until the agent answers. Then `lvs-agent init` or `lvs-agent join` is next. It asks nothing, and says what it took from where.
-
-Without --address it takes the address of the default route, of IPv6 where IPv4 has none or --seeds are of IPv6; with --interface the first one of that interface; never a VIP. An address that is not there yet is \
-taken with a warning, since the agent waits for it. In agent.toml, `interface` is where this director has its VIPs: it is written for directors only, and only \
-where --interface was given.
-
-An agent.toml that was edited by hand is not replaced (exit code 5) unless it says all of that already, or --force is given, which keeps it as agent.toml.bak-DATE. One \
-that `configure` wrote is replaced and kept in the same way. The new one is there as a whole or not at all.
+Writes this node's agent.toml without prompting. If systemd is running and lvs-agent.service is \
+installed, it also enables and starts (or restarts) the service and waits for the agent. Run \
+`lvs-agent init` or `lvs-agent join` next.
 
 Examples:
   lvs-agent configure --roles director
   lvs-agent configure --roles real-server --interface eth1
   lvs-agent configure --roles director,real-server --address 10.0.0.11 --zone rack-1
-  lvs-agent configure --roles witness --seeds 10.0.0.11,10.0.0.12 && lvs-agent join --token-file token.txt
-  lvs-agent configure --roles director --dry-run    # shows the file, changes nothing
-  lvs-agent configure --roles director --json | jq -r .address";
+  lvs-agent configure --roles witness --seeds 10.0.0.11 && lvs-agent join --token-file token.txt
+  lvs-agent configure --roles director --dry-run    # print the file, change nothing
+  lvs-agent configure --roles director --json | jq -r .address
+
+Without --address, it uses the first address of --interface, or else the source address of the \
+default route. It uses IPv6 if IPv4 has no default route or if --seeds are IPv6, and never picks a \
+VIP. An address that is not configured yet causes a warning; the agent waits for it. `interface` in \
+agent.toml is the interface for VIPs, so it is written only for a director with --interface.
+
+A hand-edited agent.toml that lacks the requested settings is left alone (exit code 5) unless \
+--force is given. The file is replaced atomically, and the old one is kept as agent.toml.bak-DATE.";
 
 pub(super) const INIT_HELP: &str = "\
-Makes a new cluster with this node, a director, as its first member: its identity, its CA, this node's certificate and the first key of its gossip. Run it once, on one \
-node; where agent.toml has no \"director\" in `roles` it is refused. It prints the line to run on all others, with a token that lets them in for a while. Whoever has the token can join, so hand it on as you would a password. \
-The timing profile of the cluster is the one in this node's agent.toml.
+Creates a cluster with this node as its first member, including the CA, the node's certificate and \
+the gossip key. Run it once, on a director. It prints the `join` command for the other nodes.
 
 Examples:
   lvs-agent init
-  lvs-agent init --json | jq -r .token.token";
+  lvs-agent init --json | jq -r .token.token
+
+Anyone with the printed token can join until it expires, so treat it like a password. The cluster \
+takes its timing profile from this node's agent.toml.";
 
 pub(super) const JOIN_HELP: &str = "\
-Makes this node a member of a running cluster and waits until it has the cluster's rules. Any member on another machine will do as a seed; with several, \
-one that answers is enough, and this node itself is left out. Without a seed, those in agent.toml are asked.
-
-The token comes from `lvs-agent init` or `lvs-agent token create`. It proves the cluster to this node, and this node to the cluster. On the command line every user of \
-this machine can see it while the command runs; --token-file and LVS_AGENT_TOKEN keep it to yourself.
-
-A member that has its disk needs no token, not even with a new address. One that lost its disk joins again in the same way, under its old name, with \
-a token for all the roles that it had, as soon as it is not heard any more. One that was off while the CA was replaced, so that nobody trusts it any more (`status` says \
-so), runs `join` with a new token, too: it keeps its data and its place.
+Joins an existing cluster and waits until this node has received the configuration. A seed is the \
+address of any other member; one responding seed is enough. Without seeds, those in agent.toml are \
+used.
 
 Examples:
   lvs-agent join 10.0.0.11 --token lvs1_4f0k...
   lvs-agent join 10.0.0.11,10.0.0.12:7400 --token-file token.txt
   ssh d1 lvs-agent token create --json | jq -r .token | lvs-agent join 10.0.0.11 --token-file -
-  lvs-agent join --timeout 300                # the seeds of agent.toml; the node's keys were put back from a backup";
+  lvs-agent join --timeout 300     # seeds from agent.toml, keys restored from a backup
+
+The token comes from `lvs-agent init` or `lvs-agent token create`, and authenticates both sides. \
+Other local users can see command-line arguments, so prefer --token-file or LVS_AGENT_TOKEN.
+
+A member that still has its data needs no token, even at a new address. A member that lost its disk \
+can rejoin under its old name once the cluster sees it as unreachable; it needs a token for all its \
+former roles. A member that was offline during a CA rotation and is no longer trusted (see `status`) \
+also runs `join` with a new token, and keeps its data and membership.";
 
 pub(super) const LEAVE_HELP: &str = "\
-Takes this node out of its cluster for good: a director hands its VIPs over, a real server takes its VIPs off `lo` and gets its former sysctls back; its keys are \
-wiped. To stop the agent for a while, stop its service instead. For a node that is dead: `lvs-agent node remove NAME` on a director. Refused for the last director while \
-there are other nodes, and while the others would have no majority without this one. Where the cluster ends with this node because it is the only one, or no other \
-director is heard, it says what is lost and asks; where there is no terminal to ask on, it wants --yes.
-
-With --force it asks and tells nobody: it does the same on this machine, and only here. VIPs are given up, `lo` and sysctls put back, keys, certificates and this node's \
-copy of the log wiped; on the last director that has the CA's key, that key is gone for good. A cluster that goes on still counts the node as a member, and as a voter if \
-it was one, until `lvs-agent node remove NAME` is run on a director or the node joins again.
-
-Exit codes: 0 left; 1 left, but not everything could be put back (the error says what), or not left, as you answered; 2 nobody to ask: say --yes; 3 no agent runs here; 4 no quorum to leave with, or no answer in time: run it again; \
-5 refused, nothing was changed.
+Removes this node from its cluster permanently. A director hands its VIPs over, a real server removes \
+them from `lo`, sysctls are restored and the node's keys are deleted. For a temporary stop, stop the \
+service instead. For a dead node, run `lvs-agent node remove NAME` on a director.
 
 Examples:
   lvs-agent leave
-  lvs-agent leave --yes                       # without asking, for scripts
-  lvs-agent leave --json                      # the node, the cluster that it has left, whether the others were told
-  lvs-agent leave --force                     # the cluster is no more";
+  lvs-agent leave --yes       # no prompt, for scripts
+  lvs-agent leave --json
+  lvs-agent leave --force     # the cluster no longer exists
+
+The command is refused if the other nodes would lose quorum, and on the last director while other \
+nodes remain. If this is the only node or the only reachable director, it asks for confirmation; \
+without a terminal, pass --yes.
+
+--force cleans up locally without contacting other nodes: it releases VIPs, restores `lo` and \
+sysctls, and deletes keys, certificates and the Raft log. On the last director with the CA key, that \
+key is lost. The cluster still counts the node as a member (and voter) until it rejoins or you run \
+`lvs-agent node remove NAME` on a director.
+
+Exit codes:
+  0  left
+  1  left, but some changes could not be reverted; or you declined
+  2  confirmation is needed but there is no terminal: pass --yes
+  3  the agent is not running
+  4  no quorum, or timeout: run it again
+  5  refused; nothing was changed";
 
 pub(super) const REALSERVER_SCRIPT_HELP: &str = "\
-Prints a script with start, stop and status that does on a machine without an agent what the agent does on real servers: the VIP on the loopback interface as a host \
-address, silent on the network; or what tunnels and address translation need. `start` may run again and again, `stop` puts back what was there before. How to see that it \
-is right stands at its beginning. In the cluster file such a server is `agentless = true`.
+Prints a start/stop/status script that sets up a real server without an agent: the VIP as a host \
+address on the loopback interface with ARP suppressed, or the settings for tunnels or NAT. Mark such \
+a server `agentless = true` in the cluster file.
 
 Examples:
   lvs-agent realserver-script --os linux --vip 10.0.0.100 > lvs-real && sh lvs-real start
   lvs-agent realserver-script --os linux --vip 10.0.0.100 --forward tun --tunnel gue
   lvs-agent realserver-script --os freebsd --vip 10.0.0.100,10.0.0.101
-  lvs-agent realserver-script --os windows --vip 10.0.0.100 > lvs-real.ps1";
+  lvs-agent realserver-script --os windows --vip 10.0.0.100 > lvs-real.ps1
+
+`start` is idempotent, and `stop` restores the previous settings. The script's header explains how \
+to verify the result.";
 
 pub(super) const RESTART_HELP: &str = "\
-Restarts this node's agent so that no request fails; the package does it after an upgrade. One node after the other: it waits until the others can spare this one, so that \
-a majority of the voters is heard without it, another director can take the VIPs that it holds, and no other node is just being restarted. Then it has the worker replaced, \
-which moves no VIP, waits until that has the rules in the kernel again, and has systemd restart the service, whose guard gives its VIPs to other directors first.
-
-Before anything stops it compares the formats of this program with those of the agent that runs: nodes of two versions that would not understand each other are refused. \
-Where systemd does not run the agent, only the worker is replaced.
-
-Exit codes: 0 done, or the worker is replaced where systemd does not run the agent; 1 the agent is not back (the error says what to do); 3 no agent answers; 4 the \
-others could not spare this node in time; 5 refused: the versions cannot work together, or nobody else could take its VIPs or vote.
+Restarts this node's agent without failing new requests. The package runs it after an upgrade.
 
 Examples:
   lvs-agent restart
   lvs-agent restart --timeout 300
-  lvs-agent restart --force                   # whatever the others say
-  lvs-agent restart --json | jq -r .version";
+  lvs-agent restart --force     # skip the safety checks
+  lvs-agent restart --json | jq -r .version
+
+It first checks that this binary and the running agent use compatible protocol and storage versions. \
+It then waits until the cluster has quorum without this node, another director can take over its \
+VIPs, and no other node is restarting.
+
+Next it restarts the worker, which moves no VIPs, and waits until the kernel is programmed again. \
+Finally systemd restarts the service, and the guard hands its VIPs over before it exits. Without \
+systemd, only the worker is restarted.
+
+Exit codes:
+  0  restarted (only the worker, without systemd)
+  1  the agent did not come back
+  3  the agent is not running
+  4  timed out waiting until the restart was safe
+  5  refused: incompatible versions, or no other node can take over its VIPs or its vote";
 
 pub(super) const TOKEN_HELP: &str = "\
-A join token lets nodes into the cluster that are not in it yet: so many, until then, with these roles. The cluster itself does not keep it, only what it needs to \
-recognise it; a lost token cannot be shown again.
+A join token admits new nodes. It is limited in lifetime, number of uses and roles. The cluster \
+stores only what it needs to verify a token, so a lost token cannot be shown again.
 
 Examples:
   lvs-agent token create
@@ -126,29 +151,31 @@ Examples:
   lvs-agent token revoke 5f0c2a9e11d3b7a4";
 
 pub(super) const TOKEN_CREATE_HELP: &str = "\
-Makes a join token and prints the line to run on the new nodes. A node that joins with it may have those of the token's roles that its agent.toml asks for.
+Creates a join token and prints the `join` command for new nodes. A joining node may have any of the \
+token's roles that its agent.toml requests.
 
 Examples:
-  lvs-agent token create                              # one real server, within an hour
+  lvs-agent token create     # one real server, valid for an hour
   lvs-agent token create --uses 30 --ttl 1d
   lvs-agent token create --roles director,real-server
   lvs-agent token create --json | jq -r .token";
 
 pub(super) const TOKEN_LIST_HELP: &str = "\
-Shows the tokens with which nodes can still join, by their names; the tokens themselves are known to nobody here.
+Lists the valid join tokens by ID. The secrets are not stored and cannot be shown.
 
 Example:
   lvs-agent token list";
 
 pub(super) const TOKEN_REVOKE_HELP: &str = "\
-Makes a token worthless at once. Nodes that have joined with it stay.
+Revokes a join token immediately. Nodes that have already joined with it remain members.
 
 Example:
   lvs-agent token revoke 5f0c2a9e11d3b7a4";
 
 pub(super) const IPVS_HELP: &str = "\
-Reads and writes what ipvsadm(8) does, in its own formats, without it being installed. `list` and `save` read the kernel of this machine, with or without an agent, and `zero` has its \
-counters begin anew. Services and servers are changed by `lvs-agent apply` alone, after `restore` has made a cluster file.
+Reads and writes the formats of ipvsadm(8), which need not be installed. `list`, `save` and `zero` \
+work on this machine's kernel, with or without an agent. To change services, convert them with \
+`restore` and run `lvs-agent apply`.
 
 Examples:
   lvs-agent ipvs list -n
@@ -156,235 +183,285 @@ Examples:
   ipvsadm -Sn | lvs-agent ipvs restore - -o cluster.toml";
 
 pub(super) const IPVS_LIST_HELP: &str = "\
-The options are those of `ipvsadm -L`, and so is what it prints, but for names of addresses, which are not looked up. With --conn a service's port may be 0: then \
-connections to every port of the address are shown. By which mark one came the kernel does not say.
+Lists the IPVS table. Options and output match `ipvsadm -L`, except that addresses are never resolved \
+to names.
 
 Examples:
   lvs-agent ipvs list -n
   lvs-agent ipvs list -t 10.0.0.100:80 --stats --all
-  lvs-agent ipvs list --all --rate             # summed over the directors
+  lvs-agent ipvs list --all --rate         # summed over the directors
   lvs-agent ipvs list --conn -n | grep 10.0.0.21
-  lvs-agent ipvs list --timeouts --all         # of each director; of --conn the first 20000 of each";
+  lvs-agent ipvs list --timeouts --all     # one section per director
+
+With --conn, port 0 matches every port of the address, and --all shows the first 20000 connections \
+of each director. The kernel does not report a connection's firewall mark.";
 
 pub(super) const IPVS_SAVE_HELP: &str = "\
-Prints one line for each service and server, for `ipvsadm -R` or `lvs-agent ipvs restore`. Thresholds (-x, -y) are among them, which ipvsadm forgets to save.
+Prints one line per service and server, for `ipvsadm -R` or `lvs-agent ipvs restore`. Unlike \
+`ipvsadm -S`, it includes connection thresholds (-x, -y).
 
 Example:
   lvs-agent ipvs save > rules && ipvsadm -R < rules";
 
 pub(super) const IPVS_ZERO_HELP: &str = "\
-Zeroes the counters that `lvs-agent ipvs list --stats` shows, of one service with its servers or of all. Without --node and --all it does so in the kernel of this machine, \
-with or without an agent. With them it asks the agent, and counters of other nodes are zeroed by directors alone. The kernel adds up every two seconds what it counts: what came just before may \
-still be counted afterwards.
+Zeroes the counters shown by `lvs-agent ipvs list --stats`, for one service and its servers or for \
+all services.
 
 Examples:
   lvs-agent ipvs zero
-  lvs-agent ipvs zero -t 10.0.0.100:80 --all";
+  lvs-agent ipvs zero -t 10.0.0.100:80 --all
+
+By default it acts on the local kernel and needs no agent. --node and --all go through the agent, \
+and only a director may zero another node's counters. The kernel updates its totals every two \
+seconds, so very recent traffic may still be counted afterwards.";
 
 pub(super) const IPVS_RESTORE_HELP: &str = "\
-Reads the output of `ipvsadm -Sn` or `ipvsadm -Ln`, commands copied from a terminal, or a shell script that calls ipvsadm. The script is not run: its variables, \
-here-documents and `start` action are read, loops are not, and other commands are passed over with a warning. It prints a cluster file for `lvs-agent plan` and `apply`: \
-one VIP group with all virtual addresses, the services with their servers, and [ipvs] for `--set` and `--start-daemon`. A server 127.0.0.1 becomes the sorry server of its \
-service. If a rule cannot be read, or there is none, it exits with 2 and writes nothing. A table from a running director lacks the servers that are down.
+Converts ipvsadm rules to a cluster file for `lvs-agent plan` and `apply`. The input is the output of \
+`ipvsadm -Sn` or `ipvsadm -Ln`, commands copied from a terminal, or a shell script that calls ipvsadm.
 
 Examples:
   ipvsadm -Sn | lvs-agent ipvs restore - --interface eth1 -o cluster.toml
   lvs-agent ipvs restore /etc/ipvsadm.rules | lvs-agent plan -
-  lvs-agent ipvs restore lvs.sh --vip 10.0.0.100     # to which packets with a firewall mark go";
+  lvs-agent ipvs restore lvs.sh --vip 10.0.0.100     # the VIP of firewall-mark services
+
+A script is parsed, not run. Variables, here-documents and the `start` action are understood; loops \
+are not, and other commands are skipped with a warning.
+
+The result has one VIP group with all virtual addresses, the services with their servers, and [ipvs] \
+for `--set` and `--start-daemon`. A server at 127.0.0.1 becomes the sorry server. A table saved from \
+a running director lacks the servers that were down. If a rule is invalid or there are none, the \
+command writes nothing and exits with 2.";
 
 pub(super) const NODE_HELP: &str = "\
-Members of the cluster: who they are, and changes to others than the node that one is on.
+Lists the cluster's members and manages other nodes.
 
 Examples:
   lvs-agent node list
   lvs-agent node remove r7
   lvs-agent node allow r7
-  lvs-agent node rename-roles r3 --roles real-server,witness";
+  lvs-agent node set-roles r3 --roles real-server,witness";
 
 pub(super) const NODE_LIST_HELP: &str = "\
-Shows the members: where they are, what they do, whether they are heard, whether they vote and why, and until when their certificate lasts (it renews itself). On a \
-node that is in no cluster it fails with 5, as all commands do but init, join, status and version.
+Lists each member's address, roles, reachability, Raft voter status and certificate expiry. \
+Certificates renew automatically. Outside a cluster, it exits with 5.
 
 Examples:
   lvs-agent node list
   lvs-agent node list --json | jq -r '.[] | select(.reachable | not) | .name'";
 
 pub(super) const NODE_REMOVE_HELP: &str = "\
-Takes nodes out of the cluster for good, dead or alive; all names are checked before the first goes. A node's certificate is worth nothing at once, and the keys that it knows are replaced. What the agent set up on it \
-stays until `lvs-agent leave` is run there. To come back it needs a token. Refused while the others would have no majority without it.
-
-Where certificates come from your own CA ([tls] in agent.toml), the name is kept out, member or not, until `lvs-agent node allow NAME`.
+Removes nodes from the cluster permanently, whether or not they are running. A removed node's \
+certificate is revoked immediately, and the keys that it knows are rotated.
 
 Examples:
   lvs-agent node remove r7
-  lvs-agent node remove r7 --yes              # without asking, for scripts";
+  lvs-agent node remove r7 --yes     # no prompt, for scripts
+
+All names are validated before the first node is removed. The command is refused if the remaining \
+nodes would lose quorum. The agent's changes on a removed machine remain until you run \
+`lvs-agent leave` there, and it needs a token to rejoin.
+
+With an external CA ([tls] in agent.toml), the name is barred until `lvs-agent node allow NAME`, even \
+if it was not a member.";
 
 pub(super) const NODE_ALLOW_HELP: &str = "\
-Lets a node in again that was removed from a cluster whose certificates come from your own CA ([tls] in agent.toml). Its certificate is as good as before, so removing it bars \
-its name; this takes the bar away. It does not make the node a member: that is `lvs-agent join SEED` on it, after `lvs-agent leave` if it still has the cluster's data. \
-`lvs-agent node list` shows who is barred. In a cluster with a CA of its own a removed node comes back with a token instead.
+Lifts the bar on a removed node in a cluster with an external CA ([tls] in agent.toml). Such a \
+node's certificate stays valid, so `node remove` bars its name instead.
 
 Examples:
   lvs-agent node allow r7
-  lvs-agent node allow r7 --json";
+  lvs-agent node allow r7 --json
+
+Then run `lvs-agent join SEED` on the node, after `lvs-agent leave` if it still has the cluster's \
+data. `lvs-agent node list` shows barred names. With the built-in CA, a removed node rejoins with a \
+token instead.";
 
 pub(super) const NODE_ROLES_HELP: &str = "\
-Gives a node other roles, all of them at once. The cluster's word counts, not the node's agent.toml; change that too, or `status` keeps reminding you. The node fetches a \
-new certificate by itself.
+Replaces a node's roles. The node renews its certificate automatically. The cluster's record takes \
+precedence over `roles` in the node's agent.toml; update that too, or `status` reports the mismatch.
 
 Examples:
-  lvs-agent node rename-roles r3 --roles director,real-server
-  lvs-agent node rename-roles d3 --roles witness";
+  lvs-agent node set-roles r3 --roles director,real-server
+  lvs-agent node set-roles d3 --roles witness";
 
 pub(super) const KEYS_HELP: &str = "\
-The keys that seal gossip and leases between the nodes.
+Manages the key that encrypts and authenticates gossip and lease messages.
 
 Example:
   lvs-agent keys rotate";
 
 pub(super) const KEYS_ROTATE_HELP: &str = "\
-Replaces the key that seals gossip and leases, without a gap: the new one goes to all nodes, then it is used, then the old one ends. The cluster does that by itself; this \
-command watches. A node that is not heard while that goes on gets the new key when it is back.
-
-It happens by itself when a node leaves or is removed.
+Rotates the key that encrypts and authenticates gossip and lease messages, without interruption. The \
+cluster distributes the new key, switches to it and retires the old one; this command shows the \
+progress.
 
 Examples:
   lvs-agent keys rotate
-  lvs-agent keys rotate --no-wait             # begin only; `lvs-agent status` shows the rest";
+  lvs-agent keys rotate --no-wait     # follow the progress in `lvs-agent status`
+
+An unreachable node gets the new key when it returns. The key also rotates automatically when a node \
+leaves or is removed.";
 
 pub(super) const CA_HELP: &str = "\
-The cluster's CA, which signs the certificates of nodes and remote identities.
+Manages the cluster's CA, which signs the certificates of nodes and remote identities.
 
 Example:
   lvs-agent ca rotate";
 
 pub(super) const CA_ROTATE_HELP: &str = "\
-Replaces the cluster's CA and the certificates of all nodes, without a gap: all nodes trust the new CA, then it signs, then all get new certificates, then the old CA ends. \
-The cluster does that by itself; this command watches.
-
-With the old CA end the join tokens and the remote identities that were made under it: make new ones.
+Replaces the cluster's CA and all node certificates, without interruption. The cluster distributes \
+the new CA, reissues every certificate and retires the old CA; this command shows the progress.
 
 Examples:
   lvs-agent ca rotate
   lvs-agent ca rotate --timeout 1800
-  lvs-agent ca rotate --no-wait               # begin only; `lvs-agent status` shows the rest";
+  lvs-agent ca rotate --no-wait     # follow the progress in `lvs-agent status`
+
+Join tokens and remote identities issued under the old CA stop working. Create new ones.";
 
 pub(super) const IDENTITY_HELP: &str = "\
-A remote identity is a person or a program that may use the API of this cluster's agents from afar, with --server and a certificate. An agent offers that where its \
-agent.toml says so:
-
-  [api]
-  listen = \"0.0.0.0:7443\"
+A remote identity is a client certificate with which a person or program uses the API through \
+--server.
 
 Examples:
   lvs-agent identity create grafana --read-only
   lvs-agent --server d1:7443 --cert grafana.pem status
-  lvs-agent identity revoke grafana";
+  lvs-agent identity revoke grafana
+
+To enable the remote API on a node, add this to its agent.toml:
+
+  [api]
+  listen = \"0.0.0.0:7443\"";
 
 pub(super) const IDENTITY_CREATE_HELP: &str = "\
-Makes a certificate for the remote API and writes it, its private key and the cluster's CA to one file that only you can read. The key is kept nowhere else. The same name \
-again makes a new certificate; the old one is worth nothing from then on.
-
-With --read-only (the default) it may look at all but tokens and identities: status, explain, events, plan, export and so on; with --admin it may do all that can be done from afar.
+Creates a client certificate for the remote API. It writes the certificate, its private key and the \
+cluster's CA to one file that only you can read. The key is stored nowhere else.
 
 Examples:
-  lvs-agent identity create grafana                   # writes grafana.pem
+  lvs-agent identity create grafana     # writes grafana.pem
   lvs-agent identity create ann --admin --ttl 90d --output ann.pem
-  lvs-agent --server d1:7443 --cert ann.pem apply cluster.toml";
+  lvs-agent --server d1:7443 --cert ann.pem apply cluster.toml
+
+A read-only identity (the default) can run status, explain, events, plan, export and similar \
+commands, but cannot list tokens or identities. An admin identity can do everything that the remote \
+API allows. Reusing a name revokes its previous certificate.";
 
 pub(super) const IDENTITY_LIST_HELP: &str = "\
-Shows who may use the remote API, and until when.
+Lists the remote identities with their access level and expiry.
 
 Example:
   lvs-agent identity list";
 
 pub(super) const IDENTITY_REVOKE_HELP: &str = "\
-Makes an identity's certificate worthless at once, on all nodes.
+Revokes an identity's certificate immediately, on all nodes.
 
 Example:
   lvs-agent identity revoke grafana";
 
 pub(super) const VERIFY_HELP: &str = "\
-Has every node look at itself and at its neighbours: is each VIP where it should be, as a host address; does its holder alone answer for it by ARP and neighbour discovery; has \
-IPVS what the rules want; do other programs change what the agent keeps; does each real server answer a packet for the VIP that a director sends it by the service's own way, short and long. It changes \
-nothing. Each problem names the machine, and what to do.
-
-Exit codes: 0 all is as it should be; 1 there is a problem.
+Checks the network setup of every node, without changing anything. Each problem names the machine \
+and the fix.
 
 Examples:
   lvs-agent verify
   lvs-agent verify --node d2
-  lvs-agent verify --json | jq -r '.problems[] | .on + \": \" + .what'";
+  lvs-agent verify --json | jq -r '.problems[] | .on + \": \" + .what'
+
+Checks:
+  - each VIP is configured where it should be, as a host address
+  - only the active director answers ARP and neighbour discovery for it
+  - IPVS matches the cluster configuration
+  - no other program overwrites the agent's settings
+  - each real server responds to small and large packets forwarded to it for the VIP
+
+Exit codes:
+  0  no problems
+  1  at least one problem";
 
 pub(super) const STATUS_HELP: &str = "\
-Shows the cluster as this node knows it: members, VIP holders, services, servers, and how each observer voted; who votes in the cluster's log and why; which keys are in \
-use. It works on any node, with or without a quorum. The first line says whether all is well. The exit code does not: for that, use `lvs-agent health`.
-
-A server is `in` when it gets new connections. `suspect` is an observer whose last probe failed; `(stale)` marks the vote of an observer that is not heard, which does not \
-count.
-
-The JSON field names are stable: fields are added, never renamed.
+Shows the cluster as this node sees it: members, active directors, services, servers, health check \
+votes, Raft voters and keys. Works on any node, with or without quorum. The first line summarises \
+the cluster's health. For a matching exit code, use `lvs-agent health`.
 
 Examples:
   lvs-agent status
   lvs-agent status --watch
   lvs-agent status --watch 0.5
-  lvs-agent status --json | jq -r '.vips[] | .name + \" \" + .holder'";
+  lvs-agent status --json | jq -r '.vips[] | .name + \" \" + .holder'
+
+A server is `in` (rotation) if it receives new connections. `suspect` means that a checker's last \
+probe failed. `(stale)` marks the vote of an unreachable checker, which does not count.
+
+JSON fields may be added but are never renamed.";
 
 pub(super) const PLAN_HELP: &str = "\
-Shows what `lvs-agent apply FILE` would change, and changes nothing. All errors of the file are shown at once. A file without any [[vip]] is one, unless \
---prune says that all rules shall go.
-
-It warns, on stderr, of what is legal and hardly meant, as far as the node that answers knows the cluster: a server at whose address no member is (it gets no \
-traffic), an interface that directors do not have, a VIP that is a machine's address. With --strict, warnings are a refusal: exit code 5. A note is of the cluster, not of \
-the file, and refuses nothing.
+Shows what `lvs-agent apply FILE` would change, without changing anything. All errors in the file \
+are reported at once.
 
 Examples:
   lvs-agent plan cluster.toml
-  lvs-agent plan --exit-code cluster.toml || echo 'not what the cluster has'
+  lvs-agent plan --exit-code cluster.toml || echo 'the cluster differs from the file'
   lvs-agent plan --strict cluster.toml && lvs-agent apply --strict cluster.toml
-  lvs-agent plan --offline cluster.toml      # checks the file only; needs no agent";
+  lvs-agent plan --offline cluster.toml     # validate only; needs no agent
+
+It warns on stderr about valid settings that are probably mistakes: a server address that belongs to \
+no member (it would get no traffic), an interface that the directors lack, or a VIP that is a \
+machine's own address. With --strict, warnings cause exit code 5. Notes describe the cluster's state \
+and never fail --strict.
+
+A file without any [[vip]] is an error unless --prune is given.";
 
 pub(super) const APPLY_HELP: &str = "\
-Makes a cluster file the rules of the whole cluster, in one step: all of it or, if anything is wrong, none of it. What the file no longer mentions is removed. Applying the same file again \
-changes nothing. A file without any [[vip]] is refused, with or without rules in the cluster: to delete all of them say --prune.
-
-It warns as `plan` does, and goes on: a VIP whose interface no director has is given up at once, whoever holds it. With --strict, warnings are a refusal, decided by the \
-agent before anything is changed: exit code 5.
+Replaces the cluster configuration with a cluster file, atomically. Anything that the file does not \
+mention is removed. Applying the same file again changes nothing.
 
 Examples:
   lvs-agent apply cluster.toml
-  lvs-agent apply --strict cluster.toml          # not if there is anything to be warned of
+  lvs-agent apply --strict cluster.toml          # refuse if there are warnings
   lvs-agent export | sed 's/weight = 1$/weight = 2/' | lvs-agent apply -
-  lvs-agent apply --if-revision 7 cluster.toml   # only if nobody applied in between
-  lvs-agent apply --prune empty.toml             # deletes all rules";
+  lvs-agent apply --if-revision 7 cluster.toml   # refuse if it has changed since
+  lvs-agent apply --prune empty.toml             # delete the whole configuration
+
+It prints the same warnings as `plan`, but applies the file anyway. For example, a VIP whose \
+interface no director has is released immediately. With --strict, the agent refuses a file with \
+warnings before changing anything (exit code 5).
+
+A file without any [[vip]] is refused unless --prune is given.";
 
 pub(super) const VERSION_HELP: &str = "\
-Says which version and commit this program is, and which version the agent that is asked runs; without an agent, why none answers. --json adds the versions of the formats in which nodes \
-must agree to work together (`formats`, `agent_formats`), and the compatibility levels (`max_level`, `agent_max_level`, `agent_level`).
+Shows the version and commit of this binary and the version of the running agent, or why the agent \
+is unreachable.
 
 Examples:
   lvs-agent version
-  lvs-agent version --json | jq -r .agent";
+  lvs-agent version --json | jq -r .agent
+
+--json adds the protocol and storage versions (`formats`, `agent_formats`) and the compatibility \
+levels (`max_level`, `agent_max_level`, `agent_level`).";
 
 pub(super) const EXPORT_HELP: &str = "\
-Writes the cluster's rules as a cluster file. Applying it changes nothing; of a cluster without rules it has none, and `apply` takes that with --prune only.
-
-Drains, disabled servers, weight overrides and nodes in maintenance are not rules. A comment in the file and a warning name them; `lvs-agent backup` saves them.
+Prints the cluster configuration as a cluster file. Applying that file changes nothing.
 
 Examples:
   lvs-agent export > cluster.toml
-  lvs-agent export --output cluster.toml";
+  lvs-agent export --output cluster.toml
+
+Drains, disabled servers, weight overrides and node maintenance are not part of the file. A comment \
+and a warning list them, and `lvs-agent backup` saves them. Applying the export of an empty \
+configuration needs --prune.";
 
 pub(super) const RUN_HELP: &str = "\
-Runs the agent in the foreground, as a service manager wants it. Needs root. It listens on `address` of agent.toml (and its guard on the next port), on the admin socket, \
-and on `[api] listen` where that is set. SIGTERM and SIGINT end it; SIGHUP makes it read the files of [tls] at once instead of within a minute.
-
-Minimal agent.toml:
-  roles = [\"director\"]
-  address = \"10.0.0.11\"
+Runs the agent in the foreground, for a service manager. Needs root.
 
 Examples:
   lvs-agent run
   LVS_AGENT_LOG=debug lvs-agent run
-  lvs-agent run --log-format json";
+  lvs-agent run --log-format json
+
+The agent listens on `address` from agent.toml, on the next port for leases, on the admin socket, \
+and on `[api] listen` if set. SIGTERM and SIGINT stop it. SIGHUP reloads the [tls] files, which are \
+otherwise reloaded within a minute.
+
+Minimal agent.toml:
+  roles = [\"director\"]
+  address = \"10.0.0.11\"";

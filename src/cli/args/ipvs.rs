@@ -5,25 +5,25 @@ use crate::model::NodeName;
 use clap::{ArgGroup, Args as ClapArgs, Subcommand};
 use std::{net::IpAddr, path::PathBuf};
 
-/// What to do with IPVS's table.
+/// Subcommands of `ipvs`.
 #[derive(Clone, PartialEq, Eq, Debug, Subcommand)]
 pub enum IpvsCommand {
-    /// Show this node's table as `ipvsadm -L` does.
+    /// List the IPVS table, like `ipvsadm -L`.
     #[command(after_help = IPVS_LIST_HELP)]
     List(IpvsListArgs),
-    /// Write this node's table as `ipvsadm -S -n` does.
+    /// Print the IPVS table as rules, like `ipvsadm -S -n`.
     #[command(after_help = IPVS_SAVE_HELP)]
     Save(IpvsSaveArgs),
-    /// Have IPVS count connections, packets and bytes from 0 again, as `ipvsadm -Z` does.
+    /// Zero the IPVS counters, like `ipvsadm -Z`.
     #[command(after_help = IPVS_ZERO_HELP)]
     Zero(IpvsZeroArgs),
-    /// Make a cluster file of what `ipvsadm -S` has written.
+    /// Convert ipvsadm rules to a cluster file.
     #[command(after_help = IPVS_RESTORE_HELP)]
     Restore(IpvsRestoreArgs),
 }
 
 impl IpvsCommand {
-    /// It is about other nodes' tables, or those of all.
+    /// Returns true if `--node` or `--all` is given, so that the agent is needed.
     pub fn is_of_nodes(&self) -> bool {
         match self {
             IpvsCommand::List(how) => how.node.is_some() || how.all,
@@ -34,23 +34,23 @@ impl IpvsCommand {
     }
 }
 
-/// Which virtual service is meant.
+/// Selects one virtual service.
 #[derive(Clone, PartialEq, Eq, Debug, Default, ClapArgs)]
 #[command(group(ArgGroup::new("service")))]
 pub struct IpvsServiceArgs {
-    /// Only this service, by TCP.
+    /// Only this TCP service.
     #[arg(long, short, value_name = "VIP:PORT", group = "service")]
     pub tcp_service: Option<String>,
-    /// Only this service, by UDP.
+    /// Only this UDP service.
     #[arg(long, short, value_name = "VIP:PORT", group = "service")]
     pub udp_service: Option<String>,
-    /// Only this service, by SCTP.
+    /// Only this SCTP service.
     #[arg(long, value_name = "VIP:PORT", group = "service")]
     pub sctp_service: Option<String>,
-    /// Only the service of packets with this firewall mark.
+    /// Only this firewall-mark service.
     #[arg(long, short, value_name = "MARK", group = "service", value_parser = clap::value_parser!(u32).range(1..))]
     pub fwmark_service: Option<u32>,
-    /// The mark is that of IPv6 packets.
+    /// The firewall-mark service is IPv6.
     #[arg(long, short = '6', requires = "fwmark_service", conflicts_with_all = ["tcp_service", "udp_service", "sctp_service"])]
     pub ipv6: bool,
 }
@@ -58,13 +58,12 @@ pub struct IpvsServiceArgs {
 /// Arguments of `ipvs zero`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, ClapArgs)]
 pub struct IpvsZeroArgs {
-    /// Which service.
     #[command(flatten)]
     pub service: IpvsServiceArgs,
-    /// On this node of the cluster.
+    /// Zero the counters on this node.
     #[arg(long, value_name = "NAME")]
     pub node: Option<NodeName>,
-    /// On all directors.
+    /// Zero the counters on all directors.
     #[arg(long, conflicts_with = "node")]
     pub all: bool,
 }
@@ -72,7 +71,7 @@ pub struct IpvsZeroArgs {
 /// Arguments of `ipvs save`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, ClapArgs)]
 pub struct IpvsSaveArgs {
-    /// The table of this node of the cluster.
+    /// Save the table of this node.
     #[arg(long, value_name = "NAME")]
     pub node: Option<NodeName>,
 }
@@ -82,43 +81,43 @@ pub struct IpvsSaveArgs {
 #[command(group(ArgGroup::new("what")))]
 #[expect(clippy::struct_excessive_bools, reason = "they are ipvsadm's options")]
 pub struct IpvsListArgs {
-    /// Which service.
     #[command(flatten)]
     pub service: IpvsServiceArgs,
-    /// Connections, packets and bytes so far. The kernel adds them up every two seconds.
+    /// Show connection, packet and byte totals. The kernel updates them every two seconds.
     #[arg(long, group = "what")]
     pub stats: bool,
-    /// The same for one second, as the kernel estimates it.
+    /// Show per-second rates, as estimated by the kernel.
     #[arg(long, group = "what")]
     pub rate: bool,
-    /// When servers get no new connections.
+    /// Show connection thresholds.
     #[arg(long, group = "what")]
     pub thresholds: bool,
-    /// How many clients will come to the same server again. With --conn: what persistence engines have read of each connection.
+    /// Show persistent connection counts. With --conn, show persistence engine data.
     #[arg(long, conflicts_with_all = ["stats", "rate", "thresholds", "tun_info", "timeouts", "daemon"])]
     pub persistent_conn: bool,
-    /// What packets for servers behind tunnels are put into.
+    /// Show tunnel encapsulation.
     #[arg(long, group = "what")]
     pub tun_info: bool,
-    /// Every connection.
+    /// List connections.
     #[arg(long, short, visible_alias = "connection", group = "what", conflicts_with = "fwmark_service")]
     pub conn: bool,
-    /// For how long idle connections are kept.
+    /// Show idle connection timeouts.
     #[arg(long, visible_alias = "timeout", group = "what", conflicts_with = "service")]
     pub timeouts: bool,
-    /// The daemons that tell other directors of connections.
+    /// Show connection sync daemons.
     #[arg(long, group = "what", conflicts_with = "service")]
     pub daemon: bool,
-    /// The table of this node of the cluster.
+    /// List the table of this node.
     #[arg(long, value_name = "NAME")]
     pub node: Option<NodeName>,
-    /// The tables of all directors together: connections and counters are summed up. With --conn, --timeouts and --daemon one after the other.
+    /// Sum the tables of all directors. With --conn, --timeouts or --daemon, list each director in
+    /// turn.
     #[arg(long, conflicts_with = "node")]
     pub all: bool,
-    /// Large numbers in full.
+    /// Print exact numbers, without K, M or G.
     #[arg(long)]
     pub exact: bool,
-    /// Ports as numbers. Addresses always are.
+    /// Print ports as numbers. Addresses are always numeric.
     #[arg(long, short)]
     pub numeric: bool,
 }
@@ -126,14 +125,13 @@ pub struct IpvsListArgs {
 /// Arguments of `ipvs restore`.
 #[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
 pub struct IpvsRestoreArgs {
-    /// The rules; `-` for stdin.
+    /// The ipvsadm rules; `-` for stdin.
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
-    /// The directors' interface for the virtual addresses, which ipvsadm does not know [default:
-    /// where a script puts them, else eth0].
+    /// The directors' interface for the VIPs [default: the one that the script uses, or eth0].
     #[arg(long, value_name = "NAME", value_parser = crate::config::value::interface)]
     pub interface: Option<String>,
-    /// A virtual address that no service names: that of packets with a firewall mark.
+    /// An additional VIP, for firewall-mark services.
     #[arg(long, value_name = "ADDRESS", value_parser = crate::config::value::ip_address)]
     pub vip: Vec<IpAddr>,
     /// Write to this file instead of stdout.

@@ -4,61 +4,76 @@ use clap::{Args as ClapArgs, Subcommand};
 use std::path::PathBuf;
 
 pub(super) const UPGRADE_HELP: &str = "\
-A cluster is upgraded node by node, under traffic. Until `upgrade finish` it stays at its compatibility level: old and new versions work together, and any \
-node can go back. Configuration keys of the new version are refused until then.
+A cluster is upgraded node by node, under traffic. Until `upgrade finish` it stays at its \
+compatibility level: old and new versions work together, any node can be downgraded, and \
+configuration keys of the new version are refused.
 
 Examples:
   lvs-agent upgrade status
   lvs-agent upgrade finish";
 
 const STATUS_HELP: &str = "\
-Shows the cluster's level, each node's version and the highest level that it supports, and what blocks the finish.
+Shows the cluster's compatibility level, each node's version and highest supported level, and \
+anything that blocks `upgrade finish`.
 
 Examples:
   lvs-agent upgrade status
   lvs-agent upgrade status --json | jq -r '.nodes[].blocks // empty'";
 
 const FINISH_HELP: &str = "\
-Raises the cluster to the highest level of this version. Older versions cannot start on its nodes or join it afterwards, and this cannot be undone. Refused \
-while any member is unreachable or runs an older version. Run it on a director.
+Raises the cluster to this version's highest compatibility level. This cannot be undone: older \
+versions can no longer start or join. Run it on a director. It is refused while any member is \
+unreachable or runs an older version.
 
-Exit codes: 0 finished, now or earlier; 3 no agent runs here; 4 no quorum; 5 refused, nothing was changed.
+Example:
+  lvs-agent upgrade finish
 
-Examples:
-  lvs-agent upgrade finish";
+Exit codes:
+  0  finished, now or earlier
+  3  the agent is not running
+  4  no quorum
+  5  refused; nothing was changed";
 
 pub(super) const BACKUP_HELP: &str = "\
-Writes everything that is needed to rebuild the cluster: rules, members, drains and weight overrides, tokens, identities, gossip keys and the private key of \
-the CA. The file has a checksum and mode 0600, and later versions read it. Keep it secret: it gives full control of the cluster. Run it on a director; it \
-needs no quorum.
+Saves everything needed to rebuild the cluster: configuration, members, drains and weight overrides, \
+tokens, identities, gossip keys and the CA's private key. Run it on a director; it needs no quorum.
 
 Examples:
   lvs-agent backup /var/backups/lvs-agent.backup
-  lvs-agent backup - | gpg --encrypt -r ops > lvs.gpg";
+  lvs-agent backup - | gpg --encrypt -r ops > lvs.gpg
+
+Keep the file secret: it gives full control of the cluster. It has mode 0600 and a checksum, and \
+later versions can read it.";
 
 pub(super) const RECOVER_HELP: &str = "\
-Restores a cluster that has lost the majority of its voters for good. Run it on one director, which becomes the only voter. The other nodes follow it without \
-new tokens, and get votes again. VIPs that a surviving director holds keep serving. Refused while the cluster has a quorum.
-
-If no director is left, configure a new machine as a director, start its agent and run this with --from. Changes made after the backup are lost, and nodes \
-that joined after it need a new token.
-
-Shut the lost voters down first. One that comes back follows the recovered cluster as soon as it reaches it, but may hold a VIP while it cannot.
-
-Exit codes: 0 recovered; 1 failed, or not confirmed; 2 the file is no usable backup, or there is no terminal: say --yes; 3 no agent runs here; 5 refused, \
-nothing was changed.
+Recovers a cluster that has permanently lost a majority of its voters. Shut the lost voters down, then \
+run this on one director, which becomes the only voter. It is refused while the cluster has quorum.
 
 Examples:
   lvs-agent recover --yes
-  lvs-agent recover --from lvs-agent.backup --yes";
+  lvs-agent recover --from lvs-agent.backup --yes
 
-/// What to do about an upgrade.
+The other nodes follow without new tokens and become voters again. VIPs on a surviving director keep \
+serving. A lost voter that comes back follows the recovered cluster once it reaches it, but may hold \
+a VIP until then.
+
+If no director is left, configure a new machine as a director, start its agent and pass --from. \
+Changes made after the backup are lost, and nodes that joined after it need a new token.
+
+Exit codes:
+  0  recovered
+  1  failed, or you declined
+  2  invalid backup file, or no terminal for confirmation: pass --yes
+  3  the agent is not running
+  5  refused; nothing was changed";
+
+/// Subcommands of `upgrade`.
 #[derive(Clone, PartialEq, Eq, Debug, Subcommand)]
 pub enum UpgradeCommand {
-    /// Show each node's version, and what blocks the finish.
+    /// Show each node's version and anything that blocks the upgrade.
     #[command(after_help = STATUS_HELP)]
     Status(UpgradeArgs),
-    /// Enable the new version's features; no node can go back afterwards.
+    /// Enable the new version's features. Nodes cannot be downgraded afterwards.
     #[command(after_help = FINISH_HELP)]
     Finish(UpgradeArgs),
 }
@@ -66,7 +81,7 @@ pub enum UpgradeCommand {
 /// Arguments of `upgrade status` and `upgrade finish`.
 #[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
 pub struct UpgradeArgs {
-    /// One JSON object.
+    /// Print JSON.
     #[arg(long)]
     pub json: bool,
 }
@@ -77,7 +92,7 @@ pub struct BackupArgs {
     /// The file to write; `-` for stdout.
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
-    /// One JSON object: the file, the cluster and the rules' revision.
+    /// Print JSON: the file, cluster and configuration revision.
     #[arg(long)]
     pub json: bool,
 }
@@ -85,13 +100,13 @@ pub struct BackupArgs {
 /// Arguments of `recover`.
 #[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
 pub struct RecoverArgs {
-    /// Use this backup, `-` for stdin, instead of this node's own copy of the state.
+    /// Recover from this backup (`-` for stdin) instead of this node's own state.
     #[arg(long, value_name = "FILE")]
     pub from: Option<PathBuf>,
-    /// Do not ask: the lost voters are shut down for good.
+    /// Confirm that the lost voters are shut down permanently, without a prompt.
     #[arg(long, short)]
     pub yes: bool,
-    /// One JSON object: the cluster, the rules' revision, and the nodes that have not come back.
+    /// Print JSON: the cluster, configuration revision and nodes still missing.
     #[arg(long)]
     pub json: bool,
 }

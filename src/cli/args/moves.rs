@@ -1,4 +1,4 @@
-//! Arguments and help of the commands that empty a director, or take a VIP group from it: switchover, maintenance, withdraw.
+//! Arguments and help of `switchover`, `maintenance` and `withdraw`.
 
 use super::servers::timeout;
 use crate::model::{NodeName, VipName};
@@ -8,7 +8,7 @@ use std::time::Duration;
 /// Arguments of `withdraw`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, ClapArgs)]
 pub struct WithdrawArgs {
-    /// One JSON object: the node, whether it is withdrawn, whether an agent runs, how many changes put the kernel back, and warnings.
+    /// Print JSON: the node, its state, the number of reverted changes and warnings.
     #[arg(long)]
     pub json: bool,
 }
@@ -16,111 +16,136 @@ pub struct WithdrawArgs {
 /// Arguments of `switchover`.
 #[derive(Clone, PartialEq, Eq, Debug, Default, ClapArgs)]
 pub struct SwitchoverArgs {
-    /// The VIP group, by its name in the cluster file [default: all that the node holds that is asked].
+    /// Name of the VIP group [default: all VIP groups active on this node].
     #[arg(value_name = "GROUP")]
     pub group: Option<VipName>,
-    /// The director that is to hold it [default: the fittest; among equals the one that the group prefers, then the one that holds the fewest].
+    /// Target director [default: the fittest, then the group's preferred one, then the one with the
+    /// fewest groups].
     #[arg(long, value_name = "NODE")]
     pub to: Option<NodeName>,
-    /// By VRRP: give way also where no other director would follow, but a router that is no member may, for example a keepalived.
+    /// With VRRP, release the group even if only a non-member router, such as keepalived, can take
+    /// over.
     #[arg(long, conflicts_with = "to")]
     pub force: bool,
-    /// Where no other director can take it now, wait until one can.
+    /// Wait until another director can take over.
     #[arg(long)]
     pub wait: bool,
-    /// With --wait: give up after this time, for example 30s or 5m; nothing is moved then [default: 1m].
+    /// Timeout for --wait, such as 30s or 5m. Nothing is moved if it expires [default: 1m].
     #[arg(long, value_name = "TIME", requires = "wait", value_parser = timeout)]
     pub timeout: Option<Duration>,
-    /// One JSON object: each group, from whom it went to whom, the outage, its open connections, and who confirms it.
+    /// Print JSON: each group's old and new director, gap, connections and confirmations.
     #[arg(long)]
     pub json: bool,
 }
 
-/// Whether a node is to be empty.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum MaintenanceSwitch {
-    /// Empty it, and keep it empty.
+    /// Move its VIPs away and drain its servers.
     On,
-    /// Have it back in service.
+    /// Return it to service.
     Off,
 }
 
 /// Arguments of `maintenance`.
 #[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
 pub struct MaintenanceArgs {
-    /// What it is to be.
+    /// Start or end maintenance.
     #[arg(value_name = "on|off")]
     pub switch: MaintenanceSwitch,
-    /// The node [default: the one that is asked].
+    /// The node [default: this node].
     #[arg(value_name = "NODE")]
     pub node: Option<NodeName>,
-    /// on: wait until the connections of its real servers have ended. off: wait until it could hold a VIP group again.
+    /// With `on`, wait until its servers have no connections. With `off`, wait until it can hold
+    /// VIPs again.
     #[arg(long)]
     pub wait: bool,
-    /// With --wait: give up waiting after this time, for example 30s, 5m or 2h; what is asked for stays [default: 10m].
+    /// Timeout for --wait, such as 30s, 5m or 2h. The change stays in effect [default: 10m].
     #[arg(long, value_name = "TIME", requires = "wait", value_parser = timeout)]
     pub timeout: Option<Duration>,
-    /// Also where no other director can take its VIP groups: then nobody holds them.
+    /// Proceed even if no other director can take over. Its VIPs then go down.
     #[arg(long)]
     pub force: bool,
-    /// One JSON object: the node, the VIP groups that went from it, its drained servers, and warnings.
+    /// Print JSON: the node, moved VIP groups, drained servers and warnings.
     #[arg(long)]
     pub json: bool,
 }
 
 pub(super) const SWITCHOVER_HELP: &str = "\
-Moves a VIP group from the director that holds it to another one, without an outage that clients notice: the holder asks the other director whether it can take the group, \
-takes the VIP off only when that one has offered to, and hands the lease over. The group stays where it was moved; one with \
-`preempt` goes back once the former director has been out of service and is well again.
-
-The outage that is told is what the former holder has seen on the VIP's network: from when it began to take the addresses off until it heard the new holder announce one of \
-them. Open connections are copied to the new holder and survive, except those through `source_nat`. The report counts them.
-
-A group that is held by VRRP goes to the router of the next lower priority, and comes back after half a minute where `preempt` is on. Where no other director is there to follow, \
-but a keepalived for example, say --force: if nobody follows after all, the holder has the group again after three intervals.
-
-It works on every director, whoever holds the group. Refused, with nothing moved: a director that cannot take the group now, or is less fit for it than another one, and a \
-group that is held without a majority of the voters.
-
-Exit codes: 0 moved, or there already; 2 no such group or director; 4 no majority of the voters; 5 no other director can take it.
+Moves VIP groups to another director without a noticeable outage. The active director releases a \
+group only after the target has agreed to take it. Run it on any director.
 
 Examples:
-  lvs-agent switchover                                 # all that this node holds
+  lvs-agent switchover                      # all groups active on this node
   lvs-agent switchover web
   lvs-agent switchover web --to d2
-  lvs-agent switchover web --to d2 --wait --timeout 5m # d2 is just coming back
-  lvs-agent switchover web --json | jq '.moves[].outage_us'";
+  lvs-agent switchover web --to d2 --wait --timeout 5m     # d2 is still booting
+  lvs-agent switchover web --json | jq '.moves[].outage_us'
+
+Open connections are copied to the new director and survive, except those that use `source_nat`. \
+The reported gap runs from when the old director starts removing the addresses until it sees the new \
+one announce them.
+
+The group stays on the new director. With `preempt`, it returns after the old director has been out \
+of service and has recovered.
+
+A VRRP group goes to the router with the next lower priority, and returns after 30 seconds if \
+`preempt` is set. If only a non-member such as keepalived can take over, pass --force. If no router \
+does, the director takes the group back after three advertisement intervals.
+
+The command is refused if the target cannot take the group, if it is less fit than another director, \
+or if the group is in fallback mode (no quorum).
+
+Exit codes:
+  0  moved, or already there
+  2  no such group or director
+  4  no quorum
+  5  no other director can take over";
 
 pub(super) const MAINTENANCE_HELP: &str = "\
-Empties a node and keeps it empty until `lvs-agent maintenance off`: through restarts of its agent, reboots, and every `lvs-agent apply`. The VIP groups that it holds go to \
-other directors first, each as by `lvs-agent switchover`; its real servers are drained, as by `lvs-agent drain`. It stays a member that votes and is heard, and the cluster's \
-rules stay in its kernel.
-
-Where no other director can take a VIP group of the node, or none would be left in service, nothing is changed, unless --force is given. A node that is not heard can be put in maintenance, too: it comes back \
-empty. After `off`, groups with `preempt` come back by themselves, others by `lvs-agent switchover GROUP --to NODE`. Servers that were drained by hand before stay drained.
-
-Directors do this for every node, other nodes for themselves.
-
-Exit codes: 0 done; 2 no such node; 4 no majority of the voters; 5 no other director can take a VIP group; 11 --wait: connections were left at the timeout.
+Takes a node out of service until `lvs-agent maintenance off`. Its VIP groups are switched over to \
+other directors and its real servers are drained. This persists across agent restarts, reboots and \
+`lvs-agent apply`.
 
 Examples:
-  lvs-agent maintenance on                             # this node
+  lvs-agent maintenance on     # this node
   lvs-agent maintenance on d1 --wait && ssh d1 reboot
   lvs-agent maintenance off d1 --wait
-  lvs-agent maintenance on d1 --json | jq '.moves'";
+  lvs-agent maintenance on d1 --json | jq '.moves'
+
+The node keeps its Raft vote and its IPVS table. An unreachable node can be put in maintenance too, \
+and stays out of service when it returns. A director can change any node; other nodes only themselves.
+
+Without --force, the command is refused if no other director can take over one of the node's VIP \
+groups, or if no director would remain in service.
+
+After `off`, groups with `preempt` return automatically. Move others back with \
+`lvs-agent switchover GROUP --to NODE`. Servers that were drained manually stay drained.
+
+Exit codes:
+  0   success
+  2   no such node
+  4   no quorum
+  5   no other director can take over a VIP group
+  11  --wait: connections remained at the timeout";
 
 pub(super) const WITHDRAW_HELP: &str = "\
-Takes this node out of service for maintenance, or before the package is removed, and puts back what the agent changed on this machine. The node says that it takes no \
-traffic and no VIPs, a director hands its VIPs over, requests that were begun may end; then the cluster's services go out of its kernel, its VIPs off `lo`, and the \
-sysctls are what they were before. From then on the agent puts nothing in place here. The node stays a member that votes and is heard: `systemctl restart lvs-agent`, or a \
-reboot, puts it back in service. To take it out of the cluster: `lvs-agent leave`.
-
-Where no agent runs, the command does that by itself from the records in the data directory: after a crash, for example. Without a quorum it works as well. In no \
-cluster there is nothing to withdraw, which is no error.
-
-Exit codes: 0 done, or nothing to do; 1 not everything could be put back (the error says what): run it again; 3 a guard runs here and its worker does not answer.
+Takes this node out of service and reverts the agent's kernel changes, for example before the package \
+is removed. The node stays a member and keeps its Raft vote. `systemctl restart lvs-agent` or a \
+reboot returns it to service.
 
 Examples:
   lvs-agent withdraw
   lvs-agent withdraw --json | jq .changes
-  lvs-agent withdraw && systemctl stop lvs-agent      # before work on the machine";
+  lvs-agent withdraw && systemctl stop lvs-agent     # before work on the machine
+
+The node stops accepting traffic, hands its VIPs over and lets running requests finish. Then it \
+removes the cluster's IPVS services and the VIPs on `lo`, and restores the sysctls. To leave the \
+cluster as well, use `lvs-agent leave`.
+
+The command needs no quorum. If the agent is not running, for example after a crash, it cleans up \
+using the records in the data directory. It also succeeds outside a cluster.
+
+Exit codes:
+  0  success, or nothing to do
+  1  some changes could not be reverted: run it again
+  3  the guard is running but its worker does not respond";

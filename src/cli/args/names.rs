@@ -1,4 +1,4 @@
-//! Lets every argument take the names that are stored in lower case in any case.
+//! Makes arguments case-insensitive for names that are stored in lower case.
 
 use crate::{
     config::value,

@@ -13,27 +13,33 @@ pub enum NotifyCommand {
 /// Arguments of `notify test`.
 #[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
 pub struct NotifyTestArgs {
-    /// Only these receivers, by their position in agent.toml, from 1.
+    /// Test only these receivers, numbered from 1 in the order of agent.toml.
     #[arg(value_name = "NUMBER")]
     pub numbers: Vec<usize>,
-    /// One JSON array, with an object for each receiver.
+    /// Print a JSON array with one object per receiver.
     #[arg(long)]
     pub json: bool,
 }
 
 pub(super) const NOTIFY_HELP: &str = "\
-The [[notify]] tables of agent.toml name the receivers of events: scripts, webhooks, chats, Alertmanager, PagerDuty and mail servers.
+The [[notify]] tables in agent.toml configure receivers of events: scripts, webhooks, chat services, \
+Alertmanager, PagerDuty and mail servers.
 
-Examples:
+Example:
   lvs-agent notify test";
 
 const TEST_HELP: &str = "\
-Reads agent.toml as it is now, and sends an event of the kind notify-test from this process, whatever `kinds` says. No agent needs to run. \
-Alertmanager and PagerDuty get an alert that is resolved at once; PagerDuty may page for it. A `move_script` or a `fifo` is not tested, \
-since it would act on the message.
-
-Exits with 1 if a receiver fails, and with 2 if there is none to test.
+Sends a notify-test event to each receiver in agent.toml, ignoring `kinds`. It reads the current file \
+and needs no running agent.
 
 Examples:
   lvs-agent notify test
-  lvs-agent notify test 2 --json";
+  lvs-agent notify test 2 --json
+
+Alertmanager and PagerDuty get an alert that is resolved immediately; PagerDuty may still page. A \
+`move_script` or `fifo` is skipped, since it would act on the message.
+
+Exit codes:
+  0  all receivers accepted the event
+  1  a receiver failed
+  2  there is no receiver to test";

@@ -1,4 +1,4 @@
-//! Arguments of the commands about who may get in: nodes, tokens, identities, keys, CA.
+//! Arguments of `node`, `token`, `identity`, `keys` and `ca`.
 
 use super::help::{
     CA_ROTATE_HELP, IDENTITY_CREATE_HELP, IDENTITY_LIST_HELP, IDENTITY_REVOKE_HELP, KEYS_ROTATE_HELP, NODE_ALLOW_HELP,
@@ -14,71 +14,71 @@ use std::{ops::RangeInclusive, path::PathBuf, time::Duration};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
-/// `node …`
+/// Subcommands of `node`.
 #[derive(Clone, PartialEq, Eq, Debug, Subcommand)]
 pub enum NodeCommand {
     /// List the members.
     #[command(after_help = NODE_LIST_HELP)]
     List(JsonArgs),
-    /// Take another node out of the cluster for good.
+    /// Remove other nodes from the cluster permanently.
     #[command(after_help = NODE_REMOVE_HELP)]
     Remove(NodeRemoveArgs),
-    /// Let a removed node in again that has a certificate of your own CA.
+    /// Readmit a removed node whose certificate comes from an external CA.
     #[command(after_help = NODE_ALLOW_HELP)]
     Allow(NodeAllowArgs),
-    /// Give a node other roles.
+    /// Change a node's roles.
     #[command(after_help = NODE_ROLES_HELP)]
     RenameRoles(NodeRolesArgs),
 }
 
-/// `token …`
+/// Subcommands of `token`.
 #[derive(Clone, PartialEq, Eq, Debug, Subcommand)]
 pub enum TokenCommand {
-    /// Make a join token, and print the line to run on new nodes.
+    /// Create a join token and print the `join` command.
     #[command(after_help = TOKEN_CREATE_HELP)]
     Create(TokenCreateArgs),
-    /// List the join tokens that are still worth something.
+    /// List the valid join tokens.
     #[command(after_help = TOKEN_LIST_HELP)]
     List(JsonArgs),
-    /// Make a join token worthless.
+    /// Revoke a join token.
     #[command(after_help = TOKEN_REVOKE_HELP)]
     Revoke(TokenRevokeArgs),
 }
 
-/// `identity …`
+/// Subcommands of `identity`.
 #[derive(Clone, PartialEq, Eq, Debug, Subcommand)]
 pub enum IdentityCommand {
-    /// Make a certificate for the remote API.
+    /// Create a client certificate for the remote API.
     #[command(after_help = IDENTITY_CREATE_HELP)]
     Create(IdentityCreateArgs),
-    /// List who may use the remote API.
+    /// List the remote identities.
     #[command(after_help = IDENTITY_LIST_HELP)]
     List(JsonArgs),
-    /// Make an identity's certificate worthless.
+    /// Revoke an identity's certificate.
     #[command(after_help = IDENTITY_REVOKE_HELP)]
     Revoke(IdentityRevokeArgs),
 }
 
-/// `keys …`
+/// Subcommands of `keys`.
 #[derive(Clone, PartialEq, Eq, Debug, Subcommand)]
 pub enum KeysCommand {
-    /// Replace the key that seals gossip and leases, without a gap.
+    /// Rotate the gossip and lease key without interruption.
     #[command(after_help = KEYS_ROTATE_HELP)]
     Rotate(RotateArgs),
 }
 
-/// `ca …`
+/// Subcommands of `ca`.
 #[derive(Clone, PartialEq, Eq, Debug, Subcommand)]
 pub enum CaCommand {
-    /// Replace the cluster's CA and all nodes' certificates, without a gap.
+    /// Rotate the CA and all node certificates without interruption.
     #[command(after_help = CA_ROTATE_HELP)]
     Rotate(RotateArgs),
 }
 
-/// Arguments of commands that list something.
+/// Arguments of the `list` commands.
 #[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
 pub struct JsonArgs {
-    /// One JSON array.
+    /// Print a JSON array.
     #[arg(long)]
     pub json: bool,
 }
@@ -86,13 +86,13 @@ pub struct JsonArgs {
 /// Arguments of `node remove`.
 #[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
 pub struct NodeRemoveArgs {
-    /// The nodes, with spaces or commas between.
+    /// Node names, separated by spaces or commas.
     #[arg(value_name = "NAME", required = true, value_delimiter = ',')]
     pub names: Vec<NodeName>,
-    /// Do not ask.
+    /// Do not prompt for confirmation.
     #[arg(long, short)]
     pub yes: bool,
-    /// One JSON object for each node, a line each.
+    /// Print one JSON object per node.
     #[arg(long)]
     pub json: bool,
 }
@@ -103,21 +103,21 @@ pub struct NodeAllowArgs {
     /// The node.
     #[arg(value_name = "NAME")]
     pub name: NodeName,
-    /// One JSON object: the node.
+    /// Print JSON.
     #[arg(long)]
     pub json: bool,
 }
 
-/// Arguments of `node rename-roles`.
+/// Arguments of `node set-roles`.
 #[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
 pub struct NodeRolesArgs {
     /// The node.
     #[arg(value_name = "NAME")]
     pub name: NodeName,
-    /// All that it is to do: director, real-server, witness, with commas between.
+    /// Comma-separated new roles: director, real-server, witness.
     #[arg(long, value_name = "ROLES", value_parser = roles)]
     pub roles: Roles,
-    /// One JSON object: the node and its roles.
+    /// Print JSON: the node and its roles.
     #[arg(long)]
     pub json: bool,
 }
@@ -125,17 +125,17 @@ pub struct NodeRolesArgs {
 /// Arguments of `token create`.
 #[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
 pub struct TokenCreateArgs {
-    /// How long it is worth something: 30m, 12h, 7d; 1m to 30d.
+    /// Lifetime, such as 30m, 12h or 7d (1m to 30d).
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = ttl(TOKEN_TTL_S))]
     pub ttl: Duration,
-    /// How many nodes may join with it: 1 to 1000.
+    /// Number of nodes that may join with it (1 to 1000).
     #[arg(long, value_name = "N", default_value_t = 1,
           value_parser = clap::value_parser!(u32).range(i64::from(*TOKEN_USES.start())..=i64::from(*TOKEN_USES.end())))]
     pub uses: u32,
-    /// What they may be: director, real-server, witness, with commas between.
+    /// Comma-separated roles that they may have: director, real-server, witness.
     #[arg(long, value_name = "ROLES", default_value = "real-server", value_parser = roles)]
     pub roles: Roles,
-    /// One JSON object: the token, its name, what it is good for.
+    /// Print JSON: the token, its ID and its limits.
     #[arg(long)]
     pub json: bool,
 }
@@ -143,10 +143,10 @@ pub struct TokenCreateArgs {
 /// Arguments of `token revoke`.
 #[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
 pub struct TokenRevokeArgs {
-    /// The token's name, as `token list` shows it; not the token.
+    /// The token's ID from `token list`, not the token itself.
     #[arg(value_name = "ID")]
     pub id: TokenId,
-    /// One JSON object: the token's name.
+    /// Print JSON.
     #[arg(long)]
     pub json: bool,
 }
@@ -154,13 +154,13 @@ pub struct TokenRevokeArgs {
 /// Arguments of `keys rotate` and `ca rotate`.
 #[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
 pub struct RotateArgs {
-    /// Begin, and do not watch.
+    /// Start the rotation and return immediately.
     #[arg(long)]
     pub no_wait: bool,
-    /// Stop watching after so many seconds; the rotation goes on by itself.
+    /// Stop waiting after this time. The rotation continues.
     #[arg(long, value_name = "SECONDS", default_value_t = 600, value_parser = clap::value_parser!(u32).range(1..=86_400))]
     pub timeout: u32,
-    /// One JSON object at the end: keys and CAs, as in `status`.
+    /// Print the final keys and CAs as JSON, as in `status`.
     #[arg(long)]
     pub json: bool,
 }
@@ -168,22 +168,22 @@ pub struct RotateArgs {
 /// Arguments of `identity create`.
 #[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
 pub struct IdentityCreateArgs {
-    /// Its name: 1 to 63 of a-z, 0-9, `-`, `_` and `.`.
+    /// The identity's name: 1 to 63 of a-z, 0-9, `-`, `_` and `.`.
     #[arg(value_name = "NAME")]
     pub name: IdentityName,
-    /// It may look at all but tokens and identities. This is the default.
+    /// Allow reading everything except tokens and identities (default).
     #[arg(long, conflicts_with = "admin")]
     pub read_only: bool,
-    /// It may do all that can be done from afar.
+    /// Allow everything that the remote API offers.
     #[arg(long)]
     pub admin: bool,
-    /// How long its certificate lasts: 12h, 30d; 1m to 365d.
+    /// Certificate lifetime, such as 12h or 30d (1m to 365d).
     #[arg(long, value_name = "TIME", default_value = "30d", value_parser = ttl(IDENTITY_TTL_S))]
     pub ttl: Duration,
-    /// Where to write it; `-` for stdout [default: NAME.pem].
+    /// Output file; `-` for stdout [default: NAME.pem].
     #[arg(long, short, value_name = "FILE")]
     pub output: Option<PathBuf>,
-    /// One JSON object: name, access, certificate, end, file.
+    /// Print JSON: name, access, certificate fingerprint, expiry and file.
     #[arg(long)]
     pub json: bool,
 }
@@ -191,16 +191,15 @@ pub struct IdentityCreateArgs {
 /// Arguments of `identity revoke`.
 #[derive(Clone, PartialEq, Eq, Debug, ClapArgs)]
 pub struct IdentityRevokeArgs {
-    /// Its name.
+    /// The identity's name.
     #[arg(value_name = "NAME")]
     pub name: IdentityName,
-    /// One JSON object: the name.
+    /// Print JSON.
     #[arg(long)]
     pub json: bool,
 }
 
 impl IdentityCreateArgs {
-    /// What it may do.
     pub fn access(&self) -> Access {
         if self.admin { Access::Admin } else { Access::ReadOnly }
     }
@@ -211,7 +210,7 @@ pub(super) fn roles(text: &str) -> Result<Roles, String> {
     Roles::new(listed?).ok_or_else(|| "name at least one role".to_owned())
 }
 
-/// Reads how long something lasts.
+/// Returns a parser for a lifetime within `range_s`.
 fn ttl(range_s: RangeInclusive<u64>) -> impl Fn(&str) -> Result<Duration, String> + Clone {
     move |text| {
         let DurationText(ttl) = text.parse()?;

@@ -1,4 +1,4 @@
-//! The command line as users type it.
+//! Tests of argument parsing and help texts.
 
 use super::*;
 use crate::model::Access;
@@ -14,7 +14,7 @@ fn the_definition_is_consistent() {
 }
 
 #[test]
-fn help_names_every_command_and_exit_code_within_100_columns() {
+fn help_lists_all_commands_within_100_columns() {
     let mut definition = Args::command();
     let help = definition.render_long_help().to_string();
     let words =
@@ -23,11 +23,11 @@ fn help_names_every_command_and_exit_code_within_100_columns() {
     for word in words.chain(["  10  plan --exit-code", "  11  drain --wait"]) {
         assert!(help.contains(word), "{word} is missing in\n{help}");
     }
-    assert!(!help.contains("worker") && !help.contains("runner"), "the guard's children are nobody's business");
+    assert!(!help.contains("worker") && !help.contains("runner"), "internal commands must be hidden");
     check_help(&mut definition, "lvs-agent");
 }
 
-/// Every command's help has an example and fits the terminal.
+/// Asserts that every command's help has an example and fits the terminal.
 fn check_help(definition: &mut clap::Command, path: &str) {
     for sub in definition.get_subcommands_mut() {
         let path = format!("{path} {}", sub.get_name());
@@ -42,7 +42,7 @@ fn check_help(definition: &mut clap::Command, path: &str) {
 }
 
 #[test]
-fn a_weight_is_a_number_or_that_of_the_rules_and_a_drain_has_limits_only_while_it_is_waited_for() {
+fn weight_and_drain_reject_conflicting_options() {
     for (line, is_right) in [
         ("weight r1 5", true),
         ("weight r1 --reset", true),
@@ -60,7 +60,7 @@ fn a_weight_is_a_number_or_that_of_the_rules_and_a_drain_has_limits_only_while_i
 }
 
 #[test]
-fn one_service_of_ipvs_is_named_as_for_ipvsadm() {
+fn ipvs_selects_services_like_ipvsadm() {
     for (line, is_right) in [
         ("list -t 10.0.0.100:80 --stats --all", true),
         ("list -u 10.0.0.100:53 --conn --node d1", true),
@@ -83,7 +83,7 @@ fn one_service_of_ipvs_is_named_as_for_ipvsadm() {
 }
 
 #[test]
-fn configure_wants_roles_and_takes_the_rest_from_the_machine() {
+fn configure_requires_only_roles() {
     let configure = |options: &str| match command(&format!("lvs-agent configure {options}")) {
         Ok(CliCommand::Configure(args)) => Ok(args),
         Ok(other) => panic!("{other:?}"),
@@ -113,7 +113,7 @@ fn configure_wants_roles_and_takes_the_rest_from_the_machine() {
 
 #[test]
 fn seeds_are_addresses() {
-    let Ok(CliCommand::Join(join)) = command("lvs-agent join 10.0.0.11 10.0.0.12:7500") else { panic!("not taken") };
+    let Ok(CliCommand::Join(join)) = command("lvs-agent join 10.0.0.11 10.0.0.12:7500") else { panic!("not parsed") };
     assert_eq!(join.seeds, ["10.0.0.11:7400".parse().unwrap(), "10.0.0.12:7500".parse().unwrap()]);
     let error = command("lvs-agent join d1.example.org").unwrap_err();
     assert_eq!(error.exit_code(), 2);
@@ -121,17 +121,17 @@ fn seeds_are_addresses() {
 }
 
 #[test]
-fn seeds_may_stand_with_commas_between() {
+fn seeds_may_be_comma_separated() {
     let Ok(CliCommand::Join(join)) = command("lvs-agent join 10.0.0.11,10.0.0.12:7500 10.0.0.13 --token lvs1_x") else {
-        panic!("not taken")
+        panic!("not parsed")
     };
     let seeds: Vec<String> = join.seeds.iter().map(ToString::to_string).collect();
     assert_eq!(seeds, ["10.0.0.11:7400", "10.0.0.12:7500", "10.0.0.13:7400"]);
-    assert!(!format!("{join:?}").contains("lvs1_x"), "a token is not shown");
+    assert!(!format!("{join:?}").contains("lvs1_x"), "Debug must hide the token");
 }
 
 #[test]
-fn a_token_lasts_an_hour_for_one_real_server_unless_told_otherwise() {
+fn token_create_defaults_and_limits() {
     let create = |line: &str| match command(line) {
         Ok(CliCommand::Token(TokenCommand::Create(args))) => Ok((args.ttl.as_secs(), args.uses, args.roles.to_string())),
         Ok(other) => panic!("{other:?}"),
@@ -156,7 +156,7 @@ fn a_token_lasts_an_hour_for_one_real_server_unless_told_otherwise() {
 }
 
 #[test]
-fn an_identity_looks_only_unless_it_is_an_administrators() {
+fn identity_is_read_only_by_default() {
     let access = |line: &str| match command(line) {
         Ok(CliCommand::Identity(IdentityCommand::Create(args))) => args.access(),
         other => panic!("{other:?}"),
@@ -169,7 +169,7 @@ fn an_identity_looks_only_unless_it_is_an_administrators() {
 }
 
 #[test]
-fn a_server_is_a_host_with_its_port_and_may_stand_anywhere() {
+fn server_option_is_global_and_needs_a_port() {
     let server = |line: &str| Args::try_parse_from(line.split(' ')).map(|args| args.remote.server).map_err(|_| ());
     assert_eq!(server("lvs-agent --server d1.example.org:7443 status"), Ok(Some("d1.example.org:7443".to_owned())));
     assert_eq!(server("lvs-agent token list --server [::1]:7443"), Ok(Some("[::1]:7443".to_owned())));
@@ -179,7 +179,7 @@ fn a_server_is_a_host_with_its_port_and_may_stand_anywhere() {
 }
 
 #[test]
-fn watching_takes_an_optional_pace() {
+fn watch_takes_an_optional_interval() {
     let watch = |line: &str| match command(line) {
         Ok(CliCommand::Status(status)) => status.watch,
         other => panic!("{other:?}"),
@@ -192,7 +192,7 @@ fn watching_takes_an_optional_pace() {
 }
 
 #[test]
-fn worker_and_script_runner_are_started_as_their_guard_was() {
+fn child_processes_inherit_the_guards_options() {
     let line = "lvs-agent --config /a.toml run --log debug --log-format json --socket /s";
     let args = Args::try_parse_from(line.split(' ')).unwrap();
     let CliCommand::Run(log) = &args.command else { panic!("{args:?}") };

@@ -1,4 +1,4 @@
-//! `lvs-agent apply`
+//! `lvs-agent apply`: replaces the cluster configuration.
 
 use super::{cluster_file, palette, print_json};
 use crate::{

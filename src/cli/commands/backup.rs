@@ -1,4 +1,4 @@
-//! `lvs-agent backup`
+//! `lvs-agent backup`: writes the cluster's state and keys to a file.
 
 use super::{print_json, upgrade::too_old};
 use crate::{
@@ -16,14 +16,14 @@ use std::{
 pub(super) async fn run(client: &Client, args: &BackupArgs) -> Result<Exit, CommandFailure> {
     let to_stdout = args.file == Path::new("-");
     if to_stdout && (args.json || stdout().is_terminal()) {
-        let line = "a backup is binary and holds private keys: name a file, or redirect stdout and leave out --json";
+        let line = "a backup is binary and contains private keys: give a file name, or redirect stdout and omit --json";
         return Err(CommandFailure::new(Exit::Invalid, line));
     }
     let answer = client.backup().await.map_err(too_old)?;
     let file = answer.file().unwrap_or_default();
     let Backup { state, .. } = Backup::decode(&file).map_err(|error| failed(format!("the agent's response {error}")))?;
     if !answer.quorum {
-        terminal::warn("warning: this director hears no leader with a quorum, so another node may have a newer state\n");
+        terminal::warn("warning: this director has no quorum, so another node may have newer state\n");
     }
     if to_stdout {
         let written = stdout().write_all(&file).and_then(|()| stdout().flush());
@@ -35,17 +35,17 @@ pub(super) async fn run(client: &Client, args: &BackupArgs) -> Result<Exit, Comm
         print_json(&serde_json::json!({ "file": name, "cluster_id": cluster_id, "revision": revision, "bytes": file.len() }))?;
     } else {
         terminal::print(&format!(
-            "wrote {name}: cluster {cluster_id} at revision {revision}, {} nodes. Keep it secret: it holds the cluster's keys\n",
+            "wrote {name}: cluster {cluster_id} at revision {revision}, {} nodes. Keep it secret: it contains the cluster's keys\n",
             state.nodes.len()
         ))?;
     }
     Ok(Exit::Ok)
 }
 
-/// Replaces the file atomically, so that a failure leaves the previous backup. A link is followed.
+/// Replaces the file atomically, so that a failure keeps the previous backup. Follows symlinks.
 fn write(path: &Path, content: &[u8]) -> Result<(), CommandFailure> {
     if fs::metadata(path).is_ok_and(|found| !found.is_file()) {
-        let line = format!("{} is not a regular file: name a file, or `-` for stdout", path.display());
+        let line = format!("{} is not a regular file: give a file name, or `-` for stdout", path.display());
         return Err(CommandFailure::new(Exit::Invalid, line));
     }
     let target = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());

@@ -1,4 +1,4 @@
-//! `lvs-agent check`: makes the probes of a cluster file once, from this machine.
+//! `lvs-agent check`: runs a cluster file's health checks once, from this machine.
 
 use super::{cluster_file, palette, print_json};
 use crate::{
@@ -28,19 +28,18 @@ use serde::Serialize;
 use std::net::SocketAddr;
 use tokio_util::sync::CancellationToken;
 
-/// Probes under way at a time.
 const AT_A_TIME: usize = 64;
 
-/// One check of a server.
+/// One health check of one server.
 struct Question<'a> {
     target: Target,
     address: SocketAddr,
     check: &'a Check,
-    /// What it is called among several.
+    /// The check's label, if the server has several checks.
     called: Option<String>,
 }
 
-/// One probe, as `--json` has it.
+/// One result in the `--json` output.
 #[derive(Debug, Serialize)]
 struct ProbedJson<'a> {
     service: &'a ServiceName,
@@ -59,13 +58,13 @@ pub(super) async fn run(args: &Args, how: &CheckArgs) -> Result<Exit, CommandFai
     let questions = questions(&rules, how.real_server.as_ref());
     if questions.is_empty() {
         let whose = how.real_server.as_ref().map_or_else(|| "service".to_owned(), |of| format!("server {of}"));
-        let line = format!("{file} has no {whose} with a check: [service.check] says how servers are asked");
+        let line = format!("{file} has no {whose} with a health check: add [service.check]");
         return Err(CommandFailure::new(Exit::Invalid, line));
     }
     let (tasks, stop) = (Tasks::default(), CancellationToken::new());
     let runs_scripts = questions.iter().any(|question| matches!(question.check.kind, CheckKind::Script { .. }));
     let scripts = if runs_scripts { script_runner(args, &tasks, &stop) } else { ScriptRunner::off() };
-    // What the agent may not read shall not be read here either.
+    // Drop to the agent's privileges, so that a check passes here only if it would pass there.
     give_up(&AGENT, &[]).map_err(|error| CommandFailure::new(Exit::Failed, with_sources(&error)))?;
     let probes = answers(questions, &scripts).await;
     stop.cancel();
@@ -93,14 +92,15 @@ fn questions<'a>(rules: &'a RuleSet, of: Option<&ServerSelector>) -> Vec<Questio
     questions.collect()
 }
 
-/// Scripts are run by a process of their own, as the agent has it. Where there can be none, that is said, and the other servers are asked all the same.
+/// Starts a script runner process, as the agent does. If that fails, warns and returns a disabled
+/// runner so that the other checks still run.
 pub(super) fn script_runner(args: &Args, tasks: &Tasks, stop: &CancellationToken) -> ScriptRunner {
     let log = LogArgs { log: Some("warn".to_owned()), ..LogArgs::default() };
     let started = || -> Result<ScriptRunner, String> {
-        let program = std::env::current_exe().map_err(|error| format!("cannot find this program's own file: {error}"))?;
+        let program = std::env::current_exe().map_err(|error| format!("cannot find the path of this program: {error}"))?;
         let command = RunnerCommand { program, args: args.for_child("script-runner", &log) };
         let socket = runner::start(&command).map_err(|error| with_sources(&error))?;
-        ScriptRunner::serve(socket, tasks, stop).map_err(|error| format!("cannot use the socket to the script runner: {error}"))
+        ScriptRunner::serve(socket, tasks, stop).map_err(|error| format!("cannot connect to the script runner: {error}"))
     };
     started().unwrap_or_else(|why| {
         terminal::warn(&format!("warning: {why}\n"));
@@ -108,7 +108,7 @@ pub(super) fn script_runner(args: &Args, tasks: &Tasks, stop: &CancellationToken
     })
 }
 
-/// In the order of the questions.
+/// Runs the checks concurrently and returns the results in input order.
 async fn answers(questions: Vec<Question<'_>>, scripts: &ScriptRunner) -> Vec<Probed> {
     let probes = questions.into_iter().map(|Question { target, address, check, called }| async move {
         let mut result = probe(scripts, &target, address, check).await;
@@ -127,7 +127,7 @@ fn json(Probed { target, address, result }: &Probed) -> ProbedJson<'_> {
         address: *address,
         result: render::outcome(result.grade),
         reason: result.what.to_string(),
-        // To the microsecond.
+        // Rounded to the microsecond.
         took_ms: (result.took.as_secs_f64() * 1e6).round() / 1e3,
         weight: result.weight.map(|weight| weight.0),
     }
@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn each_server_that_is_meant_is_asked_once_and_told_in_order() {
+    async fn selected_servers_are_probed_once_in_order() {
         let directory = std::env::temp_dir().join(format!("lvs-agent-check-{:x}", rand::random::<u64>()));
         std::fs::create_dir_all(&directory).unwrap();
         std::fs::write(directory.join("r1"), "-1").unwrap();

@@ -1,4 +1,4 @@
-//! `lvs-agent configure`: writes this node's agent.toml and has its service run with it.
+//! `lvs-agent configure`: writes agent.toml and starts the service.
 
 mod file;
 mod modules;
@@ -41,7 +41,7 @@ pub(super) async fn run(args: &Args, how: &ConfigureArgs) -> Result<Exit, Comman
     let path = args.config_path();
     let chosen = address(how).await?;
     let wanted = wanted(how, &chosen);
-    // What is written is what the agent will read.
+    // Parse the text as the agent will, so that we never write an invalid file.
     let config = parse_agent(&path, &wanted.text())?;
     // A new file always sets the name, but an existing one is not replaced just for that.
     let text = AgentFile { node: Some(config.node.clone()), ..wanted.clone() }.text();
@@ -87,30 +87,30 @@ pub(super) async fn run(args: &Args, how: &ConfigureArgs) -> Result<Exit, Comman
             Ok((outcome, not_started)) => (done.service, why) = (outcome, not_started),
             Err(mut failure) => {
                 if done.written {
-                    failure.lines.push(format!("{} is written; run `configure` again once that is mended", path.display()));
+                    failure.lines.push(format!("{} was written; fix the error and run `configure` again", path.display()));
                 }
                 return Err(failure);
             }
         }
     }
     if let (Some(why), None) = (&why, &chosen.interface) {
-        done.warnings.push(format!("the agent runs and waits: {why}"));
+        done.warnings.push(format!("the agent is running but waiting: {why}"));
         return told(how, &done);
     }
     told(how, &done)?;
     match why {
-        Some(why) => Err(CommandFailure::new(Exit::NotStarted, format!("the agent runs, but its node cannot start: {why}"))),
+        Some(why) => Err(CommandFailure::new(Exit::NotStarted, format!("the agent is running, but its node cannot start: {why}"))),
         None => Ok(Exit::Ok),
     }
 }
 
-/// What this node's address shall be, as the kernel has it now.
+/// Chooses this node's address from the machine's current interfaces.
 async fn address(how: &ConfigureArgs) -> Result<ChosenAddress, CommandFailure> {
     let unread = |error| CommandFailure::new(Exit::Failed, with_sources(&error));
     let network = Addresses::open().map_err(unread)?.host_network().await.map_err(unread)?;
     let wanted = WantedAddress {
         address: how.address.map(|address| address.ip()),
-        // All nodes of a cluster have addresses of one family.
+        // All nodes of a cluster use the same address family.
         family: how.seeds.first().map(|seed| Family::of(&seed.ip())),
         interface: how.interface.as_ref().map(|name| listed_name(name).unwrap_or_else(|| name.clone())),
         interface_of_vips: how.roles.has(Role::Director),
@@ -118,14 +118,14 @@ async fn address(how: &ConfigureArgs) -> Result<ChosenAddress, CommandFailure> {
     choose(&network, &wanted).map_err(|none| no_address(how, none))
 }
 
-/// Says why there is no address, and which command lines there are instead.
+/// Explains why no address was chosen and suggests command lines.
 fn no_address(how: &ConfigureArgs, none: NoAddress) -> CommandFailure {
     let roles = how.roles.to_string().replace(", ", ",");
     let mut lines = vec![none.why];
     if none.candidates.is_empty() {
-        lines.push(format!("say which it will have: lvs-agent configure --roles {roles} --address ADDRESS"));
+        lines.push(format!("give the address explicitly: lvs-agent configure --roles {roles} --address ADDRESS"));
     } else {
-        lines.push("say which it shall be:".to_owned());
+        lines.push("choose an address:".to_owned());
         let line = |address, interface| format!("  lvs-agent configure --roles {roles} --address {address}   # on {interface}");
         lines.extend(none.candidates.iter().map(|found| line(found.address, &found.interface)));
     }
@@ -139,14 +139,15 @@ fn wanted(how: &ConfigureArgs, chosen: &ChosenAddress) -> AgentFile {
         address: SocketAddr::new(chosen.address, port),
         node: how.node.clone(),
         seeds: how.seeds.clone(),
-        // Elsewhere the key means nothing: it says where a director has its VIPs.
+        // The key names the interface for VIPs, so it applies only to directors.
         interface: how.interface.clone().filter(|_| how.roles.has(Role::Director)),
         zone: how.zone.clone(),
         timing: how.timing,
     }
 }
 
-/// The cluster that this node is in already, if it is in one, and what that means for what changes.
+/// Returns the ID of the cluster that this node already belongs to, if any. Warns about settings
+/// that conflict with that membership.
 fn member(
     how: &ConfigureArgs,
     config: &AgentConfig,
@@ -155,13 +156,13 @@ fn member(
 ) -> Result<Option<String>, CommandFailure> {
     let data_dir = former.map_or_else(|| PathBuf::from(DEFAULT_DATA_DIR), |former| former.data_dir.clone());
     let identity = NodeIdentity::load(&data_dir).map_err(|error| {
-        CommandFailure::new(Exit::Failed, format!("cannot see whether this node is in a cluster: {}", with_sources(&error)))
+        CommandFailure::new(Exit::Failed, format!("cannot determine whether this node is in a cluster: {}", with_sources(&error)))
     })?;
     let Some(identity) = identity else { return Ok(None) };
     let (name, id) = (&identity.name, &identity.cluster_id);
     if *name != config.node {
         let line = format!(
-            "this node is {name} in its cluster {id} and cannot be {} there: say --node {name}, or run `lvs-agent leave` first",
+            "this node is named {name} in cluster {id} and cannot be renamed to {}: pass --node {name}, or run `lvs-agent leave` first",
             config.node
         );
         if !how.force {
@@ -172,23 +173,23 @@ fn member(
     if former.is_none_or(|former| former.roles != config.roles) {
         let roles = config.roles.to_string().replace(", ", ",");
         warnings.push(format!(
-            "{name} is a member of cluster {id}, and its roles are those that the cluster has granted: `lvs-agent node rename-roles {name} --roles {roles}` on a director makes them these"
+            "{name} is a member of cluster {id}, whose record of its roles takes precedence: run `lvs-agent node set-roles {name} --roles {roles}` on a director"
         ));
     }
     if let Some(former) = former.filter(|former| former.address != config.address) {
         let (before, now) = (short(former.address), short(config.address));
-        warnings.push(format!("{name} tells its cluster {id} at its start that it has moved from {before} to {now}"));
+        warnings.push(format!("at its next start, {name} will notify cluster {id} of its move from {before} to {now}"));
     }
     Ok(Some(identity.cluster_id))
 }
 
-/// Shows what would be done: the file on stdout, the words beside it on stderr.
+/// Prints the file that would be written on stdout, and the commentary on stderr.
 fn dry(how: &ConfigureArgs, done: &Configured, text: &str, would_write: bool) -> Result<Exit, CommandFailure> {
     if how.json {
         return told(how, done);
     }
     let path = done.config.display();
-    let end = if would_write { format!("would write {path}:\n") } else { format!("{path} says all of that already:\n") };
+    let end = if would_write { format!("would write {path}:\n") } else { format!("{path} already has these settings:\n") };
     terminal::warn(&format!("{}{end}", render::configuration_taken(done)));
     terminal::warn(&render::warned(&done.warnings));
     terminal::print(text)?;

@@ -1,4 +1,4 @@
-//! The commands that talk to an agent.
+//! Command dispatch and helpers shared by the commands.
 
 mod apply;
 mod backup;
@@ -58,7 +58,7 @@ use std::{
     process::ExitCode,
 };
 
-/// Runs a command to its end and gives its exit code or failure.
+/// Runs a command and returns its exit code.
 pub fn run(args: &Args) -> ExitCode {
     let ended = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -74,7 +74,7 @@ pub fn run(args: &Args) -> ExitCode {
 async fn dispatch(args: &Args) -> Result<Exit, CommandFailure> {
     match &args.command {
         CliCommand::Run(_) | CliCommand::Worker(_) | CliCommand::ScriptRunner(_) | CliCommand::Health(_) => {
-            Err(CommandFailure::new(Exit::Failed, "this is not a command for a running agent"))
+            Err(CommandFailure::new(Exit::Failed, "internal error: this command is not handled here"))
         }
         CliCommand::Plan(plan) if plan.offline => plan::offline(plan),
         CliCommand::Configure(how) => configure::run(args, how).await,
@@ -128,7 +128,7 @@ async fn dispatch(args: &Args) -> Result<Exit, CommandFailure> {
     }
 }
 
-/// The agent that is asked: this node's, or the one at `--server`.
+/// Returns a client for the local agent, or for the one at `--server`.
 fn client(args: &Args) -> Result<Client, CommandFailure> {
     match &args.remote.server {
         Some(server) => Ok(Client::remote(remote::server(server, &args.remote)?)),
@@ -136,7 +136,7 @@ fn client(args: &Args) -> Result<Client, CommandFailure> {
     }
 }
 
-/// This node's agent, for commands that are about the node itself.
+/// Returns a client for the local agent. Fails if `--server` is given.
 fn here(args: &Args, command: &str) -> Result<Client, CommandFailure> {
     only_here(args, command)?;
     Ok(Client::new(socket(args)?))
@@ -163,7 +163,7 @@ fn realserver_script(how: &RealserverScriptArgs) -> Result<Exit, CommandFailure>
     Ok(Exit::Ok)
 }
 
-/// The agent's socket: as given, else as configured, else the default where there is no configuration to be seen.
+/// Returns the socket from `--socket`, else from agent.toml, else the default.
 fn socket(args: &Args) -> Result<PathBuf, CommandFailure> {
     if let Some(socket) = &args.socket {
         return Ok(socket.clone());
@@ -175,15 +175,15 @@ fn socket(args: &Args) -> Result<PathBuf, CommandFailure> {
     }
 }
 
-/// This node's agent and its data directory, for commands of the package's: an agent.toml that cannot be used must not keep them from the default
-/// places, and that is said.
+/// Returns the local client and data directory for commands that package scripts run. These must
+/// work even with a broken agent.toml, so this warns and falls back to the default paths.
 fn whatever_agent_toml_says(args: &Args, command: &str) -> Result<(Client, PathBuf), CommandFailure> {
     let (socket, data_dir) = match load_agent(&args.config_path()) {
         Ok(config) => (config.socket, config.data_dir),
         Err(LoadError::Read { .. }) if args.config.is_none() => (DEFAULT_SOCKET.into(), DEFAULT_DATA_DIR.into()),
         Err(error) if args.config.is_none() => {
             let lines = CommandFailure::from(error).lines.join("\n  ");
-            terminal::warn(&format!("warning: {lines}\nwarning: looking at {DEFAULT_SOCKET} and in {DEFAULT_DATA_DIR}\n"));
+            terminal::warn(&format!("warning: {lines}\nwarning: falling back to {DEFAULT_SOCKET} and {DEFAULT_DATA_DIR}\n"));
             (DEFAULT_SOCKET.into(), DEFAULT_DATA_DIR.into())
         }
         Err(error) => return Err(error.into()),
@@ -192,12 +192,12 @@ fn whatever_agent_toml_says(args: &Args, command: &str) -> Result<(Client, PathB
     Ok((here(&given, command)?, data_dir))
 }
 
-/// The status of an agent whose member runs; other agents have nothing to show or to change.
+/// Returns the agent's status. Fails unless the agent is a running cluster member.
 async fn inside(client: &Client) -> Result<Status, CommandFailure> {
     of_member(client.status().await?)
 }
 
-/// What an agent says of its cluster, if it is in one.
+/// Fails unless `status` comes from a running cluster member.
 fn of_member(status: Status) -> Result<Status, CommandFailure> {
     match (&status.cluster, &status.not_started) {
         (Some(_), _) => Ok(status),
@@ -206,14 +206,14 @@ fn of_member(status: Status) -> Result<Status, CommandFailure> {
     }
 }
 
-/// A cluster file's name in messages, and its text. `-` is stdin.
+/// Reads a cluster file (`-` for stdin) and returns its display name and text.
 fn cluster_file(path: &Path) -> Result<(String, String), CommandFailure> {
     let (name, bytes) = input_file(path)?;
     let text = decode_file(&name, bytes, Format::ClusterFile)?;
     Ok((name, text))
 }
 
-/// A file's name in messages, and its bytes. `-` is stdin.
+/// Reads a file (`-` for stdin) and returns its display name and bytes.
 fn input_file(path: &Path) -> Result<(String, Vec<u8>), CommandFailure> {
     let limit = MAX_FILE_BYTES as u64;
     let (name, read) = if path == Path::new("-") {
@@ -227,18 +227,18 @@ fn input_file(path: &Path) -> Result<(String, Vec<u8>), CommandFailure> {
     }
 }
 
-/// A result as one JSON object on one line.
+/// Prints `value` as JSON on one line.
 fn print_json(value: &impl serde::Serialize) -> Result<(), CommandFailure> {
     let text = serde_json::to_string(value).map_err(|error| CommandFailure::new(Exit::Failed, error.to_string()))?;
     terminal::print(&format!("{text}\n"))
 }
 
-/// A table, if there is anything to show.
+/// Prints a table, or a placeholder if it is empty.
 fn print_table(text: &str, nothing: &str) -> Result<(), CommandFailure> {
     if text.is_empty() { terminal::print(&format!("{nothing}\n")) } else { terminal::print(text) }
 }
 
-/// Colours where stdout shows them.
+/// Returns a palette that uses colours only if stdout supports them.
 fn palette() -> Palette {
     Palette { colours: terminal::colours(&stdout()) }
 }

@@ -1,4 +1,4 @@
-//! The agent.toml that is there already: whether it may be replaced, what is lost with it, and the replacement.
+//! Handles an existing agent.toml: decides whether to replace it, backs it up and replaces it.
 
 use crate::{
     base::{errors::with_sources, io::durable, text::decode},
@@ -18,19 +18,19 @@ use std::{
 };
 use time::OffsetDateTime;
 
-/// The file as it was found.
+/// The agent.toml found on disk.
 pub(super) struct FormerFile {
-    /// Its bytes, which a backup keeps in their encoding.
+    /// The raw bytes, so that the backup keeps the encoding.
     bytes: Vec<u8>,
-    /// Its text; `None`: there was no file.
+    /// `None` if there was no file.
     text: Option<String>,
-    /// What it means, if it is valid.
+    /// The parsed file, if it is valid.
     pub(super) config: Option<AgentConfig>,
 }
 
-/// That the file is to be replaced.
+/// A planned replacement of the file.
 pub(super) struct Change {
-    /// Where the former one is kept; `None`: there is nothing to keep.
+    /// The backup path. `None` if there is nothing worth keeping.
     pub(super) backup: Option<PathBuf>,
 }
 
@@ -43,7 +43,8 @@ impl FormerFile {
         }
     }
 
-    /// Whether the file has to be replaced; `None`: it says already what is wanted. A file that a person has edited is replaced by `force` alone.
+    /// Plans the replacement. Returns `None` if the file already has the wanted settings. A
+    /// hand-edited file is replaced only with `force`.
     pub(super) fn change(&self, path: &Path, wanted: &AgentFile, force: bool) -> Result<Option<Change>, CommandFailure> {
         let Some(text) = &self.text else { return Ok(Some(Change { backup: None })) };
         let origin = FileOrigin::of(text);
@@ -57,16 +58,16 @@ impl FormerFile {
         Ok(Some(Change { backup: (text != TEMPLATE).then(|| unused(path)) }))
     }
 
-    /// Says which keys of the former file the new one does not set.
+    /// Returns a warning if the old file set keys that the new one does not.
     pub(super) fn lost(&self, new: &str, change: &Change) -> Option<String> {
         let backup = change.backup.as_ref()?;
         let (former, now) = (keys(self.text.as_ref()?)?, keys(new)?);
         let lost: Vec<&str> = former.difference(&now).map(String::as_str).collect();
         let kept = backup.display();
-        (!lost.is_empty()).then(|| format!("the former file also set {}, the new one does not: see {kept}", lost.join(", ")))
+        (!lost.is_empty()).then(|| format!("the previous file also set {}, which the new one omits: see {kept}", lost.join(", ")))
     }
 
-    /// Puts the new text into the file's place.
+    /// Writes the backup and the new file.
     pub(super) fn replace(&self, path: &Path, text: &str, change: &Change) -> Result<(), CommandFailure> {
         let failed = |line: String| {
             let mut failure = CommandFailure::new(Exit::Failed, line);
@@ -75,17 +76,17 @@ impl FormerFile {
             }
             failure
         };
-        make_folder(path).map_err(|error| failed(format!("cannot make the folder of {}: {error}", path.display())))?;
+        make_folder(path).map_err(|error| failed(format!("cannot create the directory for {}: {error}", path.display())))?;
         if let Some(backup) = &change.backup {
             durable::write(backup, &self.bytes).map_err(|fault| failed(with_sources(&fault)))?;
         }
-        // Where the file is a link, the file that it leads to is replaced, not the link.
+        // If the path is a symlink, replace its target.
         let target = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
         durable::write_for_all(&target, text.as_bytes()).map_err(|fault| failed(with_sources(&fault)))
     }
 }
 
-/// The folder that everybody may look into, if it is not there.
+/// Creates the world-readable parent directory if it is missing.
 fn make_folder(path: &Path) -> std::io::Result<()> {
     let Some(folder) = path.parent().filter(|folder| !folder.as_os_str().is_empty() && !folder.exists()) else { return Ok(()) };
     fs::create_dir_all(folder)?;
@@ -97,13 +98,13 @@ fn refused(path: &Path, wanted: &AgentFile) -> CommandFailure {
     let lines = wanted.text();
     let settings = lines.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).map(|line| format!("  {line}"));
     let mut lines =
-        vec![format!("{} was edited by hand and is left as it is. Either set in it what it does not say yet:", path.display())];
+        vec![format!("{} was edited by hand and has not been changed. Either add these settings to it:", path.display())];
     lines.extend(settings);
-    lines.push("and `systemctl restart lvs-agent`, or say --force: it is then kept beside the new one".to_owned());
+    lines.push("and run `systemctl restart lvs-agent`, or pass --force to replace it and keep a backup".to_owned());
     CommandFailure { exit: Exit::Refused, lines }
 }
 
-/// A name beside the file that nothing has: with the time in UTC, and a number behind it if need be.
+/// Returns an unused backup path: the UTC time, plus a counter if needed.
 fn unused(path: &Path) -> PathBuf {
     let now = OffsetDateTime::now_utc();
     let (year, month, day) = now.to_calendar_date();
