@@ -1,4 +1,4 @@
-//! Applies a command to the replicated state. The same command on the same state gives the same state on every node.
+//! Applies commands to the replicated state, with the same result on every node.
 
 use super::{
     change::{Command, Joining},
@@ -14,126 +14,106 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-/// Most members. With so many the gossip digest still fits chitchat's message, even if each of them has the longest name and appears with two
-/// starts (`gossip/validation.rs`).
+/// With this many members the gossip digest still fits in one chitchat message, even if each has
+/// the longest name and appears with two generations.
 pub const MAX_MEMBERS: usize = 280;
 
 /// Why a committed command was not applied.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
 pub enum CommandRefusal {
-    /// The rules have changed since the command was made.
-    #[error("the rules are at revision {current}, the change was made for revision {base}: look at `lvs-agent plan` again")]
+    /// The configuration changed after the command was prepared.
+    #[error("the configuration is now at revision {current}, but the change was made for revision {base}: run `lvs-agent plan` again")]
     Stale {
-        /// The revision that the command was made for.
         base: u64,
-        /// The revision that the cluster has.
         current: u64,
     },
     /// The address belongs to another member.
     #[error(
-        "address {addr} belongs to node {owner} already: give this node another `address`, or take the old one out: `lvs-agent leave` there, or \
-         `lvs-agent node remove {owner}` on a director"
+        "address {addr} already belongs to node {owner}: give this node another `address`, or remove the old node (`lvs-agent leave` on it, or `lvs-agent node remove {owner}` on a director)"
     )]
     AddressTaken {
-        /// The address.
         addr: String,
-        /// The member that has it.
         owner: NodeName,
     },
-    /// The address is of another family than those of the members, whose sockets do not reach it.
+    /// The address family differs from that of the existing members.
     #[error(
-        "{address} is not of the family of {other}, the address of node {owner}: give this node another `address` in its agent.toml, since all nodes of a \
-         cluster have addresses of IPv4, or all of IPv6"
+        "{address} is not in the same address family as {other} (node {owner}): all nodes must use IPv4 or all IPv6, so set another `address` in this node's agent.toml"
     )]
     OtherFamily {
-        /// The address.
         address: IpAddr,
-        /// That of a member.
         other: IpAddr,
-        /// Which member.
         owner: NodeName,
     },
-    /// No such member.
-    #[error("no node is called {0}")]
+    #[error("no node is named {0}")]
     NoSuchNode(NodeName),
-    /// No service has such a server.
     #[error("no service has a server {0}: see `lvs-agent status`")]
     NoSuchServer(ServerSelector),
-    /// A VIP would be the own address of a node, which would lose it.
+    /// A VIP would equal a node's own address, which the node would then lose.
     #[error(
-        "{address} is a VIP and the address of node {node}: give the node another `address` in its agent.toml, or the group another one in the cluster file"
+        "{address} is both a VIP and the address of node {node}: change the node's `address` in agent.toml, or the VIP in the cluster file"
     )]
     VipIsNode {
-        /// The address.
         address: IpAddr,
-        /// The node that has it.
         node: NodeName,
     },
-    /// The security state refuses the change.
     #[error(transparent)]
     Security(#[from] SecurityRefusal),
-    /// The cluster exists already.
-    #[error("the cluster is initialised already")]
+    #[error("the cluster is already initialised")]
     Initialised,
-    /// The node's name is barred.
     #[error(
-        "{0} was removed from this cluster: if it shall come back, run `lvs-agent node allow {0}` on a director, and then the same `lvs-agent join` on it"
+        "{0} was removed from this cluster: to readmit it, run `lvs-agent node allow {0}` on a director, then repeat `lvs-agent join` on it"
     )]
     Barred(NodeName),
-    /// The members that stay would have no director, or none in service.
+    /// The remaining members would have no director, or none in service.
     #[error(
-        "{0} is the only director in service: have one back that is in maintenance (`lvs-agent maintenance off NODE`), give another node that role first \
-         (`lvs-agent node rename-roles`, or `lvs-agent join` a director), or take the others out"
+        "{0} is the only director in service: first end another director's maintenance (`lvs-agent maintenance off NODE`), add a director (`lvs-agent node set-roles` or `lvs-agent join`), or remove the other nodes"
     )]
     OnlyDirector(NodeName),
     /// With an external CA, roles come from certificates.
     #[error(
-        "roles come from the certificates of your own ca here: have one made for {0} that says them, write them into its agent.toml, and run \
-         `lvs-agent leave` and `lvs-agent join SEED` on it"
+        "roles come from certificates when an external CA is used: issue {0} a certificate with the new roles, set them in its agent.toml, then run `lvs-agent leave` and `lvs-agent join SEED` on it"
     )]
     RolesFromCertificate(NodeName),
-    /// A node with another key would replace a member, with a token that does not cover all roles of that member.
+    /// A node with a different key would replace a member, using a token that does not cover all of
+    /// that member's roles.
     #[error(
-        "{name} is a member as {has}, with another key than this node's: to take its place, run `lvs-agent token create --roles {has}` on a director \
-         and join with that token; to be another node, set another `node` in agent.toml"
+        "{name} is already a member ({has}) with a different key: to replace it, run `lvs-agent token create --roles {has}` on a director and join with that token; otherwise set another `node` in agent.toml"
     )]
     Replaces {
-        /// The name.
         name: NodeName,
         /// The member's roles, separated by commas.
         has: String,
     },
-    /// The cluster has as many members as gossip has room for.
+    /// The cluster has reached [`MAX_MEMBERS`].
     #[error(
-        "the cluster has {0} members already, as many as their gossip has room for: remove those that are gone (`lvs-agent node remove NAME`), or make \
-         another cluster"
+        "the cluster already has the maximum of {0} members: remove unused nodes (`lvs-agent node remove NAME`) or create another cluster"
     )]
     Full(usize),
-    /// No director would be left that may hold VIPs.
+    /// No director would be left to hold VIPs.
     #[error(
-        "{0} is the last director in service, and nobody would hold the VIPs: have another one back first (`lvs-agent maintenance off NODE`); with --force \
-         this one is emptied all the same"
+        "{0} is the last director in service, so the VIPs would go down: first end another director's maintenance (`lvs-agent maintenance off NODE`), or use --force"
     )]
     LastInService(NodeName),
 }
 
 impl ClusterState {
-    /// Applies one command. Returns the number of the node that it was about, if it was about one.
+    /// Applies one command and returns the ID of the node that it concerns, if any.
     ///
     /// # Errors
-    /// A [`CommandRefusal`]; nothing was changed then.
+    /// On a [`CommandRefusal`] the state is unchanged.
     pub fn apply(&mut self, change: &Command) -> Result<Option<NodeId>, CommandRefusal> {
         self.apply_at(change, 0)
     }
 
-    /// As [`ClusterState::apply`], for a log entry that carries the leader's Unix time.
+    /// Like [`ClusterState::apply`], for a log entry that carries the leader's Unix time.
     ///
     /// # Errors
-    /// A [`CommandRefusal`]; nothing was changed then.
+    /// On a [`CommandRefusal`] the state is unchanged.
     pub fn apply_at(&mut self, change: &Command, unix_s: u64) -> Result<Option<NodeId>, CommandRefusal> {
         let about = match change {
             Command::Init { cluster_id, timing, founding } => self.init(cluster_id, *timing, founding)?,
-            // What is the same in both stays shared, and what follows has to do with the difference only.
+            // Applying it as an edit keeps unchanged services shared, so later stages only see the
+            // difference.
             Command::Apply { base_revision, rules } => {
                 self.edit(*base_revision, &RulesEdit::between(&self.rules, rules), unix_s)?
             }
@@ -172,7 +152,7 @@ impl ClusterState {
             self.security.use_token(token, roles)?;
         }
         let known = self.nodes.get(name);
-        // The node that had the name until now knows the gossip keys, and is no longer a member.
+        // The replaced node knows the gossip keys but is no longer a member.
         let replaces = known.is_some_and(|known| known.key != *key);
         let id = match known {
             Some(known) if *keeps_id => known.id,
@@ -186,10 +166,10 @@ impl ClusterState {
         Ok(id)
     }
 
-    /// Checks whether a node may join, or join again. Changes nothing.
+    /// Checks whether a node may join or rejoin, without changing anything.
     ///
     /// # Errors
-    /// Why it may not.
+    /// The reason why it may not.
     pub fn check_joining(&self, joining: &Joining) -> Result<(), CommandRefusal> {
         let Joining { name, roles, addr, key, token, .. } = joining;
         if self.security.barred.has(name) {
@@ -233,7 +213,7 @@ impl ClusterState {
     fn leave(&mut self, name: &NodeName) -> Result<NodeId, CommandRefusal> {
         self.check_directors(name, None)?;
         if self.is_in_maintenance(name) {
-            // Nobody could end it any more, and its servers would stay drained. Enabling them needs no time.
+            // Otherwise its servers would stay drained forever. Enabling them records no timestamp.
             self.end_maintenance(name, 0)?;
         }
         let node = self.nodes.remove(name).ok_or_else(|| CommandRefusal::NoSuchNode(name.clone()))?;
@@ -251,8 +231,8 @@ impl ClusterState {
         if self.nodes.contains_key(name) { self.leave(name).map(Some) } else { Ok(None) }
     }
 
-    /// Checks that the other members keep a director, and one in service if this one is. The last member of all may go. `after`: the roles that `name` will
-    /// have.
+    /// Checks that the other members keep a director, and one in service if this one is in service.
+    /// The very last member may leave. `after` holds the future roles of `name`.
     fn check_directors(&self, name: &NodeName, after: Option<&Roles>) -> Result<(), CommandRefusal> {
         let directs = |roles: &Roles| roles.has(Role::Director);
         let is_one = self.nodes.get(name).is_some_and(|node| directs(&node.roles));
@@ -295,7 +275,8 @@ impl ClusterState {
         }
         let before = std::mem::replace(&mut self.rules, rules);
         self.revision += 1;
-        // A verdict is about one address and port. A target that has moved, or has gained or lost its check, is judged anew.
+        // A verdict applies to one address and port. Drop it if the server moved, or gained or lost
+        // its check.
         let judged = |rules: &RuleSet, target: &Target| {
             let service = rules.services.get(&target.service)?;
             service.servers.get(&target.server).filter(|server| service.is_checked(server)).map(|server| service.endpoint(server))
@@ -315,7 +296,8 @@ impl ClusterState {
         Ok(None)
     }
 
-    /// The same state, as one has it that has applied all that led to it: a state that was read has each name and reason in memory as often as it is written.
+    /// Deduplicates names and reasons after deserialising, so that a restored state uses as little
+    /// memory as one built from the log.
     #[must_use]
     pub fn restored(mut self) -> Self {
         let verdicts = std::mem::take(&mut self.verdicts);
@@ -327,12 +309,12 @@ impl ClusterState {
         let (before, mut last) = (self.verdicts.len(), Shared::<VerdictReason>::default());
         for (target, to, why) in changes {
             let Some(service) = self.rules.services.get(&target.service) else { continue };
-            // The rules may have changed between proposal and commit.
+            // The configuration may have changed between proposal and commit.
             let Some(server) = service.servers.get(&target.server) else { continue };
             if last != *why {
                 last = why.clone().into();
             }
-            // The names are those that the rules have in memory.
+            // Share the names with the configuration.
             let target = Target { service: service.name.clone(), server: server.name.clone() };
             self.verdicts.insert(target, (to, last.clone()));
         }
@@ -342,8 +324,8 @@ impl ClusterState {
     }
 }
 
-/// Whether two addresses are of the same machine, whatever their ports: the agent of a real server is looked up by the server's address. On
-/// loopback, which tests use, ports tell nodes apart.
+/// True if two addresses are on the same machine. Ports are ignored, because a real server's agent
+/// is looked up by IP address, except on loopback, where tests run several nodes.
 fn is_same_machine(one: SocketAddr, other: SocketAddr) -> bool {
     let (ip, other_ip) = (one.ip().to_canonical(), other.ip().to_canonical());
     ip == other_ip && (!ip.is_loopback() || one.port() == other.port())

@@ -1,4 +1,4 @@
-//! Commands: the entries of the Raft log that change the replicated state.
+//! Commands: the Raft log entries that change the replicated state.
 
 use super::{
     edit::RulesEdit,
@@ -10,100 +10,81 @@ use crate::model::{Level, MaintenanceChange, NodeName, PublicKey, Roles, ServerS
 use serde::{Deserialize, Serialize};
 use std::{fmt, net::SocketAddr};
 
-/// A target's verdict changes.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct VerdictChange {
-    /// The real server that is judged.
     pub target: Target,
-    /// The new verdict.
     pub to: Verdict,
-    /// What it rests on.
     pub why: VerdictReason,
 }
 
-/// A node that joins, or a member that joins again or has moved.
+/// A node that joins, rejoins or has moved.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Joining {
-    /// Its name.
     pub name: NodeName,
-    /// Its roles.
     pub roles: Roles,
-    /// Its gossip and Raft address.
+    /// The gossip and Raft address.
     pub addr: SocketAddr,
-    /// Its zone, if it has one.
     pub zone: Option<ZoneName>,
-    /// The public key of what it signs with.
     pub key: PublicKey,
-    /// It still has the Raft log of its former number, so it keeps that number.
+    /// The node still has its Raft log, so it keeps its ID.
     pub keeps_id: bool,
-    /// The token that lets it in; `None` for a member that only changes, and for a node with a certificate of an external CA.
+    /// `None` for an existing member, and for a node with a certificate from an external CA.
     pub token: Option<TokenUse>,
 }
 
-/// One entry of the log. Applying it is atomic.
+/// A log entry, applied atomically.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Command {
-    /// First entry of a cluster.
+    /// The first entry of a cluster.
     Init {
-        /// The cluster's identity.
         cluster_id: String,
-        /// Its timing profile.
         timing: TimingProfile,
-        /// Its first CA and gossip key.
         founding: Founding,
     },
-    /// The rule set of a cluster file replaces the former one.
+    /// Replaces the whole configuration.
     Apply {
-        /// The revision that the rule set was made for. The command is refused if the state has another one by then.
+        /// If set, the command is refused unless this is still the current revision.
         base_revision: Option<u64>,
-        /// The whole rule set.
         rules: Shared<RuleSet>,
     },
-    /// The rules of one revision change here and there.
+    /// Changes parts of the configuration.
     Edit {
-        /// The revision that the edit was made for. The command is refused if the state has another one by then.
+        /// The command is refused unless this is still the current revision.
         base_revision: u64,
-        /// What changes.
         edit: RulesEdit,
     },
-    /// Verdicts change.
     Verdicts(Vec<VerdictChange>),
-    /// A node becomes a member, or comes back with an empty disk (a new number for an old name), or with another address, zone or key.
+    /// A node joins, rejoins with an empty disk (same name, new ID), or changes its address, zone
+    /// or key.
     NodeJoined(Joining),
-    /// An administrator gives a member other roles.
     NodeRoles {
-        /// The member.
         name: NodeName,
-        /// Its roles from now on.
         roles: Roles,
     },
-    /// A member leaves the cluster for good, of its own accord.
+    /// A member leaves voluntarily.
     NodeLeft(NodeName),
-    /// Security state changes: CAs, gossip keys, tokens, remote identities, barred names.
     Security(SecurityChange),
-    /// An administrator removes a node for good. With an external CA its name is barred, also when the node left before it could be removed.
+    /// An administrator removes a node. With an external CA its name is barred, even if it had
+    /// already left.
     NodeRemoved(NodeName),
-    /// An administrator drains, disables or enables servers, or gives them another weight.
+    /// Drains, disables, enables or reweights servers.
     Maintenance {
-        /// Which servers of the rules, as they are by then.
+        /// Resolved against the configuration at the time the entry is applied.
         of: ServerSelector,
-        /// What becomes of them.
         change: MaintenanceChange,
-        /// When, in Unix seconds: a label for people.
+        /// Unix seconds, for display only.
         at_unix_s: u64,
     },
-    /// An administrator wants a member to be empty, or has it back in service.
+    /// Starts or ends a node's maintenance.
     NodeMaintenance {
-        /// The member.
         name: NodeName,
-        /// It is to be empty.
         on: bool,
-        /// Also where it is the last director in service.
+        /// Allows it even for the last director in service.
         force: bool,
-        /// When, in Unix seconds: a label for people.
+        /// Unix seconds, for display only.
         at_unix_s: u64,
     },
-    /// An administrator finishes an upgrade. A level that is not higher changes nothing.
+    /// Finishes an upgrade. A level that is not higher changes nothing.
     RaiseLevel(Level),
     /// The leader removes a real server that has been unreachable for `remove_servers_after`.
     ServerExpired(NodeName),
@@ -118,8 +99,8 @@ impl Command {
         }
     }
 
-    /// The command as the leader proposes it. The end of a new token is counted by the leader's clock, because the leader's clock also decides
-    /// whether a token that is used has expired.
+    /// Rebases a new token's expiry on the leader's clock, which is also the clock that later
+    /// checks it.
     pub fn by_clock(self, now_unix_s: u64) -> Self {
         match self {
             Command::Security(SecurityChange::TokenMade { id, token, at_unix_s }) => {

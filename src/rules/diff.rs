@@ -12,25 +12,22 @@ use std::{collections::BTreeMap, fmt, net::SocketAddr};
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "change", rename_all = "kebab-case")]
 pub enum Difference {
-    /// Only in the new rules.
+    /// Only in the new configuration.
     Add {
         /// For example `service http`.
         what: String,
         /// Its properties in one line.
         details: String,
     },
-    /// Only in the old rules.
+    /// Only in the old configuration.
     Remove {
         /// For example `server http/r1`.
         what: String,
     },
     /// In both, but different.
     Change {
-        /// What it is.
         what: String,
-        /// Its properties before.
         from: String,
-        /// And after.
         to: String,
     },
 }
@@ -45,9 +42,10 @@ impl fmt::Display for Difference {
     }
 }
 
-/// The differences that lead from `old` to `new`: VIP groups, services, then servers. Empty exactly when they are equal.
+/// The differences from `old` to `new`: VIP groups, services, servers, then settings. Empty exactly
+/// when both are equal.
 ///
-/// What is the same in both costs a comparison and no text: of a quarter of a million servers mostly few change.
+/// Unchanged items are compared but never formatted, since there may be 250,000 servers.
 pub fn diff(old: &RuleSet, new: &RuleSet) -> Vec<Difference> {
     let mut found = compared(&old.vips, &new.vips, |name| format!("vip {name}"), vip_line, |_, _| false);
     found.extend(compared(
@@ -69,8 +67,8 @@ pub fn diff(old: &RuleSet, new: &RuleSet) -> Vec<Difference> {
     found
 }
 
-/// What is only in `old`, then what is new or reads otherwise, each in the order of its name.
-/// `checks_differ` finds changes that the lines do not show, because credentials are redacted.
+/// Lists removals, then additions and changes, each sorted by name. `checks_differ` detects changes
+/// that redaction hides from the lines.
 fn compared<K: Ord, V: PartialEq>(
     old: &BTreeMap<K, V>,
     new: &BTreeMap<K, V>,
@@ -95,7 +93,7 @@ fn compared<K: Ord, V: PartialEq>(
 
 type Servers<'a> = BTreeMap<(&'a ServiceName, &'a ServerName), &'a RealServer>;
 
-/// The servers of all services that are not the same in both, before and after.
+/// The servers of all changed services, before and after.
 fn changed_servers<'a>(old: &'a RuleSet, new: &'a RuleSet) -> (Servers<'a>, Servers<'a>) {
     let servers = |rules: &'a RuleSet, others: &RuleSet| {
         let changed = rules.services.values().filter(|service| others.services.get(&service.name) != Some(*service));
@@ -124,7 +122,7 @@ fn vip_line(vip: &VipGroup) -> String {
     let addresses: Vec<String> = vip.addresses.iter().map(|address| placed(address, &vip.elsewhere)).collect();
     let without_quorum = match vip.on_quorum_loss {
         OnQuorumLoss::Fallback => "",
-        OnQuorumLoss::Release => ", released without a majority",
+        OnQuorumLoss::Release => ", released on quorum loss",
     };
     let by_vrrp = vip.vrrp.as_ref().map_or_else(String::new, |instance| format!(", by {instance}"));
     let place = match addresses.as_slice() {
@@ -146,7 +144,7 @@ fn service_line(service: &Service) -> String {
         line += &format!(" {flag}");
     }
     if *one_packet {
-        line += ", each packet by itself";
+        line += ", one-packet scheduling";
     }
     if service.no_vip_probe {
         line += ", not probed through the VIP";
@@ -158,7 +156,7 @@ fn service_line(service: &Service) -> String {
         line += &format!(", floor {floor}");
     }
     if when_down.inhibit {
-        line += ", servers that fail keep weight 0";
+        line += ", inhibit on failure";
     }
     if let Some(time) = when_down.slow_start {
         line += &format!(", slow start over {}", DurationText(time));
@@ -180,7 +178,7 @@ fn service_line(service: &Service) -> String {
 
 fn server_line(server: &RealServer) -> String {
     let place = server.port.map_or_else(|| server.address.to_string(), |port| SocketAddr::new(server.address, port).to_string());
-    let node = server.node.as_ref().map_or_else(String::new, |node| format!(" is node {node},"));
+    let node = server.node.as_ref().map_or_else(String::new, |node| format!(" on node {node},"));
     let mut line = format!("{place}{node} {} weight {}", server.forward, server.weight.0);
     let Thresholds { upper, lower } = server.thresholds;
     if (upper, lower) != (0, 0) {

@@ -1,4 +1,5 @@
-//! What leads from one rule set to another, as the log carries it: a change of one server is as long as that server, however many others there are.
+//! Configuration deltas for the Raft log. Changing one server costs one server's worth of bytes,
+//! however large the configuration is.
 
 use super::state::RuleSet;
 use crate::base::shared::Shared;
@@ -9,44 +10,38 @@ use std::{
     time::Duration,
 };
 
-/// Services that are named where an edit is told in one line.
+/// Maximum services named in an edit's summary.
 const SERVICES_NAMED: usize = 8;
 
-/// The parts of a rule set that change. It is made for one rule set and means nothing on another.
+/// The changed parts of a rule set. Valid only against the rule set that it was computed from.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct RulesEdit {
-    /// All VIP groups, where one of them changes: they are few.
+    /// All VIP groups if any changed, since there are few.
     vips: Option<BTreeMap<VipName, VipGroup>>,
-    /// Settings of IPVS itself, where one of them changes.
     ipvs: Option<IpvsSettings>,
-    /// Whether VIP groups spread, where that changes.
     #[serde(default)]
     rebalance: Option<Rebalance>,
-    /// Services that come, go or change.
+    /// Added, removed and changed services.
     services: BTreeMap<ServiceName, ServiceEdit>,
-    /// The new value, where that changes.
     #[serde(default, skip_serializing_if = "is_default")]
     remove_servers_after: Option<Option<Duration>>,
 }
 
-/// What becomes of one service.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 enum ServiceEdit {
-    /// It goes.
     Removed,
-    /// It is new, or more of it changes than servers.
+    /// The service is new, or more than its servers changed.
     Whole(Shared<Service>),
-    /// Only some of its servers change.
+    /// Only servers changed.
     Servers {
-        /// New ones, and those that are different now.
+        /// Added and changed servers.
         put: BTreeMap<ServerName, RealServer>,
-        /// Those that go.
         removed: BTreeSet<ServerName>,
     },
 }
 
 impl RulesEdit {
-    /// What leads from `old` to `new`; empty exactly when they are equal.
+    /// The edit from `old` to `new`; empty exactly when they are equal.
     pub fn between(old: &RuleSet, new: &RuleSet) -> Self {
         let gone = old.services.keys().filter(|name| !new.services.contains_key(*name));
         let gone = gone.map(|name| (name.clone(), ServiceEdit::Removed));
@@ -63,12 +58,11 @@ impl RulesEdit {
         }
     }
 
-    /// Whether it changes nothing.
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
-    /// Makes the rule set that it was made for into the new one. What does not change stays shared with all who have it.
+    /// Applies the edit. Unchanged services stay shared with other copies of the rule set.
     pub fn apply_to(&self, rules: &mut RuleSet) {
         let Self { vips, ipvs, rebalance, services, remove_servers_after } = self;
         rules.vips = vips.clone().unwrap_or_else(|| std::mem::take(&mut rules.vips));
@@ -88,27 +82,26 @@ impl RulesEdit {
         }
     }
 
-    /// Whether `rules` are as they would be after it.
+    /// True if applying the edit to `rules` would change nothing.
     pub fn is_made_in(&self, rules: &RuleSet) -> bool {
         let mut after = rules.clone();
         self.apply_to(&mut after);
         after == *rules
     }
 
-    /// What it changes, in one line for people: `services http, mail and 3 more; VIP groups`.
+    /// A one-line summary such as `services http, mail and 3 more; VIP groups`.
     pub(super) fn summary(&self) -> String {
         let names: Vec<&str> = self.services.keys().take(SERVICES_NAMED).map(ServiceName::as_str).collect();
         let more = self.services.len() - names.len();
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
         let services = (!names.is_empty()).then(|| format!("services {}{more}", names.join(", ")));
         let vips = self.vips.is_some().then(|| "VIP groups".to_owned());
-        let ipvs = self.ipvs.is_some().then(|| "settings of IPVS".to_owned());
-        let rebalance = self.rebalance.is_some().then(|| "the spreading of VIP groups".to_owned());
-        let nodes = self.remove_servers_after.is_some().then(|| "the removal of unreachable servers".to_owned());
+        let ipvs = self.ipvs.is_some().then(|| "IPVS settings".to_owned());
+        let rebalance = self.rebalance.is_some().then(|| "VIP rebalancing".to_owned());
+        let nodes = self.remove_servers_after.is_some().then(|| "removal of unreachable servers".to_owned());
         [services, vips, ipvs, rebalance, nodes].into_iter().flatten().collect::<Vec<_>>().join("; ")
     }
 
-    /// The services that it touches.
     pub(super) fn touches(&self, service: &ServiceName) -> bool {
         self.services.contains_key(service)
     }
@@ -127,7 +120,7 @@ impl ServiceEdit {
 }
 
 fn differ_in_servers_only(one: &Service, other: &Service) -> bool {
-    // Named one by one, so that the next field of a service is not forgotten here.
+    // No `..`, so that a new field cannot be forgotten here.
     let Service {
         name,
         vip,
@@ -168,7 +161,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn an_edit_leads_from_one_rule_set_to_the_other(old in some_rules(), new in some_rules()) {
+        fn edit_transforms_old_into_new(old in some_rules(), new in some_rules()) {
             let edit = RulesEdit::between(&old, &new);
             prop_assert_eq!(edit.is_empty(), old == new);
             prop_assert_eq!(edit.is_made_in(&old), old == new);
@@ -180,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn another_weight_is_one_server_and_leaves_other_services_shared() {
+    fn weight_change_carries_one_server() {
         let mut old = web();
         let other = Service { name: name("other"), ..Service::clone(&old.services[&name("http")]) };
         old.services.insert(name("other"), other.into());

@@ -1,4 +1,4 @@
-//! Members that administrators keep empty: which they are, and their servers, which are drained with them.
+//! Node maintenance: evacuated members, and the servers drained with them.
 
 use super::{
     apply::CommandRefusal,
@@ -8,7 +8,7 @@ use crate::model::{Halt, MaintenanceChange, NodeId, NodeName};
 use std::collections::BTreeSet;
 
 impl ClusterState {
-    /// Whether an administrator keeps a member empty: a director holds no VIPs then.
+    /// True if the node is in maintenance. A director then holds no VIPs.
     pub fn is_in_maintenance(&self, node: &NodeName) -> bool {
         self.nodes_in_maintenance.contains_key(node)
     }
@@ -19,20 +19,21 @@ impl ClusterState {
         self.nodes_in_maintenance.iter().find(|(_, node)| is_drained && node.drained.contains(target)).map(|(name, _)| name)
     }
 
-    /// The real servers of the rules that are this member.
+    /// The real servers that run on this member.
     pub fn servers_of(&self, node: &NodeName) -> BTreeSet<Target> {
         let servers = self.rules.targets().filter(|(_, _, server)| self.node_of(server).is_some_and(|of| of.name == *node));
         servers.map(|(target, _, _)| target).collect()
     }
 
-    /// Whether no other director may hold VIPs.
+    /// True if `name` is the only director not in maintenance.
     fn is_last_in_service(&self, name: &NodeName) -> bool {
         self.directors().map(|node| &node.name).filter(|node| !self.is_in_maintenance(node)).eq([name])
     }
 
-    /// It is decided here whether another director is left: who empties two of them at once sees each in service while the other one is emptied.
+    /// The last-director check must happen here, in log order: two concurrent requests would each
+    /// see the other director still in service.
     pub(super) fn begin_maintenance(&mut self, name: &NodeName, force: bool, unix_s: u64) -> Result<NodeId, CommandRefusal> {
-        // Groups held by VRRP may go to machines that are no members.
+        // VRRP groups can fail over to non-members.
         let has_leases = self.rules.vips.values().any(|group| group.vrrp.is_none());
         if !force && has_leases && self.is_last_in_service(name) {
             return Err(CommandRefusal::LastInService(name.clone()));
@@ -44,7 +45,7 @@ impl ClusterState {
         Ok(id)
     }
 
-    /// Its servers are enabled that were drained with it.
+    /// Also enables the servers that were drained with the node.
     pub(super) fn end_maintenance(&mut self, name: &NodeName, unix_s: u64) -> Result<NodeId, CommandRefusal> {
         let id = self.nodes.get(name).map(|node| node.id).ok_or_else(|| CommandRefusal::NoSuchNode(name.clone()))?;
         let drained = self.nodes_in_maintenance.remove(name).map(|of| of.drained).unwrap_or_default();
@@ -52,7 +53,7 @@ impl ClusterState {
         Ok(id)
     }
 
-    /// Enables servers that were drained with their node, unless somebody has said something else of them since.
+    /// Enables servers that were drained with their node, unless their override has changed since.
     fn enable_again(&mut self, drained: BTreeSet<Target>, unix_s: u64) {
         for target in drained {
             let halt = self.maintenance.get(&target).and_then(|said| said.halt);
@@ -62,12 +63,13 @@ impl ClusterState {
         }
     }
 
-    /// Drains the servers of members that are kept empty, unless they are drained or disabled
-    /// already. Call it whenever the rules or these members have changed.
+    /// Drains the servers of nodes in maintenance, unless they are already drained or disabled.
+    /// Call it whenever the configuration or the set of such nodes changes.
     pub(super) fn drain_their_servers(&mut self) {
         let mut kept_empty = std::mem::take(&mut self.nodes_in_maintenance);
         let servers: Vec<BTreeSet<Target>> = kept_empty.keys().map(|name| self.servers_of(name)).collect();
-        // All that are on other nodes now are enabled first: the other node may be kept empty, too, and drains them again.
+        // First enable servers that moved to another node. If that node is also in maintenance, the
+        // second pass drains them again.
         for (maintenance, servers) in kept_empty.values_mut().zip(&servers) {
             let drained = std::mem::take(&mut maintenance.drained);
             let (still_there, gone): (BTreeSet<Target>, BTreeSet<Target>) =

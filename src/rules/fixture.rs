@@ -1,4 +1,4 @@
-//! For tests: short ways to write members and rule sets, and generators of them.
+//! Test builders and proptest strategies for members and rule sets.
 
 use super::{
     change::{Command, Joining, VerdictChange},
@@ -38,7 +38,7 @@ pub fn joined(node: &str, number: u8, role: Role) -> Command {
     Command::NodeJoined(joining(node, number, role))
 }
 
-/// The same, to be edited.
+/// The payload of [`joined`], for tests that modify it.
 pub fn joining(node: &str, number: u8, role: Role) -> Joining {
     Joining {
         name: name(node),
@@ -51,7 +51,7 @@ pub fn joining(node: &str, number: u8, role: Role) -> Joining {
     }
 }
 
-/// With a CA whose fingerprint is 1s, and a first gossip key of 1s.
+/// A CA fingerprint and gossip key that are all ones.
 pub fn founding() -> Founding {
     Founding { authority: Some((Fingerprint([1; 32]), vec![1])), key: Secret::new([1; 32]) }
 }
@@ -123,12 +123,12 @@ pub fn web() -> RuleSet {
     }
 }
 
-/// The service `http` of [`web`], to be edited.
+/// The service `http` of [`web`].
 pub fn service(rules: &mut RuleSet) -> &mut Service {
     rules.services.get_mut(&name("http")).unwrap()
 }
 
-/// A server of `http`, to be edited.
+/// A server of the service `http`.
 pub fn server_of<'a>(rules: &'a mut RuleSet, server: &str) -> &'a mut RealServer {
     service(rules).servers.get_mut(&name::<ServerName>(server)).unwrap()
 }
@@ -147,7 +147,7 @@ pub fn cluster() -> ClusterState {
     state
 }
 
-/// The same with certificates of somebody else's CA.
+/// Like [`cluster`], with an external CA.
 pub fn foreign_cluster() -> ClusterState {
     let mut state = cluster();
     state.security.authorities = Authorities::default();
@@ -193,7 +193,8 @@ prop_compose! {
 }
 
 prop_compose! {
-    /// Few names and values, so that two rule sets have much in common. VIPs are `host(4)` to `host(8)`.
+    /// Draws from few names and values, so that two rule sets overlap a lot. VIPs are `host(4)` to
+    /// `host(8)`.
     pub fn some_rules()(groups in prop::collection::vec(some_group(), 0..3), services in prop::collection::vec(some_service(), 0..3), ipvs in prop::option::of(0_u8..2), ttl in prop::option::of(1_u8..3), rebalance in prop::option::of(1_u64..3))
         -> RuleSet {
         RuleSet {

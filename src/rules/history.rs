@@ -1,4 +1,4 @@
-//! What a command of the log has changed, as events for people. Pure: every node that applies the command tells the same.
+//! Derives events from applied commands. Every node derives the same events.
 
 use super::{
     change::{Command, Joining, VerdictChange},
@@ -16,28 +16,28 @@ use std::{
     time::Duration,
 };
 
-/// Servers of one entry that are told one by one: a dead switch may take thousands of them along.
+/// Maximum individual server events per log entry. A dead switch can take down thousands of
+/// servers.
 const SERVERS_TOLD: usize = 50;
-/// The same of services.
+/// Maximum service quorum events per log entry.
 const SERVICES_TOLD: usize = 40;
 
-/// Where and when a command was given.
+/// Where and when a command was issued.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Origin {
-    /// On which node.
     pub node: NodeName,
-    /// When the leader took it, in Unix milliseconds: a label for people.
+    /// When the leader accepted it, in Unix milliseconds. For display only.
     pub unix_ms: u64,
 }
 
 impl Origin {
-    /// `now`: Unix time.
+    /// `now` is Unix time.
     pub fn new(node: &NodeName, now: Duration) -> Self {
         Self { node: node.clone(), unix_ms: unix_ms(now) }
     }
 }
 
-/// What has to be known from before a command to tell what it has changed.
+/// The part of the state captured before a command, to work out what it changed.
 pub struct Before<'a> {
     command: &'a Command,
     known: Known,
@@ -46,18 +46,18 @@ pub struct Before<'a> {
 
 enum Known {
     Nothing,
-    /// What changes of the rules, and their revision.
+    /// The configuration delta and the old revision.
     Rules(RulesEdit, u64),
-    /// The verdict on each target, in the order of the command.
+    /// The previous verdict of each target, in command order.
     Verdicts(Vec<Option<Verdict>>),
     Maintenance(Shared<BTreeMap<Target, Maintenance>>),
-    /// It was in maintenance already.
+    /// True if the node was already in maintenance.
     NodeMaintenance(bool),
     Node(Option<NodeRecord>),
 }
 
 impl<'a> Before<'a> {
-    /// Call it before the command is applied to this state.
+    /// Call this before applying `command` to `state`.
     pub fn of(state: &ClusterState, command: &'a Command) -> Self {
         let node = |name: &NodeName| Known::Node(state.nodes.get(name).cloned());
         let known = match command {
@@ -79,7 +79,7 @@ impl<'a> Before<'a> {
         Self { command, known, without_quorum: state.without_quorum.clone() }
     }
 
-    /// What the command has changed. `state` is that after it, `index` its place in the log.
+    /// The events for the command. `state` is the state after it, and `index` its log index.
     pub fn events(self, state: &ClusterState, index: u64, origin: &Origin) -> Vec<Event> {
         let mut told: Vec<(EventKind, String, String)> = match (self.command, self.known) {
             (Command::Apply { .. } | Command::Edit { .. }, Known::Rules(edit, revision)) if state.revision != revision => {
@@ -92,11 +92,11 @@ impl<'a> Before<'a> {
             }
             (Command::NodeMaintenance { name, on, .. }, Known::NodeMaintenance(before)) if *on != before => {
                 let text =
-                    if *on { "is in maintenance: it holds no VIPs and gets no new connections" } else { "is back in service" };
+                    if *on { "entered maintenance: it holds no VIPs and gets no new connections" } else { "is back in service" };
                 vec![(
                     EventKind::NodeMaintained,
                     name.to_string(),
-                    format!("{text}, as an administrator on {} wants", origin.node),
+                    format!("{text} (requested on {})", origin.node),
                 )]
             }
             (Command::NodeJoined(Joining { name, .. }) | Command::NodeRoles { name, .. }, Known::Node(before)) => {
@@ -116,14 +116,14 @@ impl<'a> Before<'a> {
         };
         told.extend(quorums(state, &self.without_quorum));
         let event = |(number, (kind, subject, text)): (usize, (EventKind, String, String))| {
-            // With these zeros the order of their texts is that in which they happened.
+            // Zero padding makes IDs sort chronologically.
             Event::new(format!("log/{index:012}/{number:02}"), origin.unix_ms, &origin.node, kind, &subject, &text)
         };
         told.into_iter().enumerate().map(event).collect()
     }
 }
 
-/// A server that comes into the rules is judged up for the first time, which is no news.
+/// A new server's first `Up` verdict produces no event.
 fn verdicts(state: &ClusterState, changes: &[VerdictChange], before: &[Option<Verdict>]) -> Vec<(EventKind, String, String)> {
     let edges = changes.iter().zip(before).filter(|(change, before)| {
         let stands = state.verdicts.get(&change.target).is_some_and(|(verdict, _)| *verdict == change.to);
@@ -164,8 +164,8 @@ fn maintained(state: &ClusterState, of: &ServerSelector, change: MaintenanceChan
         MaintenanceChange::Drain => "drained".to_owned(),
         MaintenanceChange::Disable => "disabled".to_owned(),
         MaintenanceChange::Enable => "enabled".to_owned(),
-        MaintenanceChange::Weight(weight) => format!("given weight {}", weight.0),
-        MaintenanceChange::ResetWeight => "given the weight of the rules again".to_owned(),
+        MaintenanceChange::Weight(weight) => format!("set to weight {}", weight.0),
+        MaintenanceChange::ResetWeight => "reset to its configured weight".to_owned(),
     };
     format!("{done} by an administrator on {by}{wherein}")
 }
@@ -176,9 +176,9 @@ fn member(before: Option<&NodeRecord>, now: &NodeRecord) -> Option<(EventKind, S
         let again = if before.is_some() { " again, with an empty disk" } else { "" };
         return Some((EventKind::NodeJoined, subject, format!("has joined{again}, as {} at {}", now.roles, now.addr)));
     };
-    let roles = (before.roles != now.roles).then(|| format!("is {} now, not {}", now.roles, before.roles));
-    let moved = (before.addr != now.addr).then(|| format!("is at {} now, not {}", now.addr, before.addr));
-    let zone = (before.zone != now.zone).then(|| "is in another zone".to_owned());
+    let roles = (before.roles != now.roles).then(|| format!("is now {} (was {})", now.roles, before.roles));
+    let moved = (before.addr != now.addr).then(|| format!("is now at {} (was {})", now.addr, before.addr));
+    let zone = (before.zone != now.zone).then(|| "changed its zone".to_owned());
     let changed: Vec<String> = [roles, moved, zone].into_iter().flatten().collect();
     (!changed.is_empty()).then(|| (EventKind::NodeChanged, subject, changed.join("; ")))
 }

@@ -1,4 +1,5 @@
-//! The replicated state, and the commands of the Raft log that change it. Deterministic: no clock, no randomness.
+//! The replicated cluster state and the Raft commands that change it. Deterministic: no clock, no
+//! randomness.
 
 mod apply;
 mod barred;

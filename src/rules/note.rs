@@ -1,10 +1,11 @@
-//! What a rule set does, and its author may not expect: `lvs-agent plan` and `apply` tell of it, and nothing is refused for it.
+//! Notes on surprising consequences of a configuration. `plan` and `apply` print them but never
+//! fail because of them.
 
 use super::{RuleSet, listed};
 use crate::model::{Listener, Protocol, Service};
 
 impl RuleSet {
-    /// The notes on these rules, one line each.
+    /// One line per note.
     pub fn notes(&self) -> Vec<String> {
         self.persistence_note().into_iter().chain(self.local_clients_note()).collect()
     }
@@ -24,15 +25,14 @@ impl RuleSet {
         })
     }
 
-    /// Services with persistence on several ports: IPVS brings a client back to a server for each port by itself.
+    /// Services with persistence on several ports. IPVS tracks persistence per port.
     fn persistence_note(&self) -> Option<String> {
         let is_parted = |service: &&Service| service.persistence.is_some() && service.listener.count() > 1;
         let names: Vec<_> =
             self.services.values().map(|service| &**service).filter(is_parted).map(|service| &service.name).collect();
         (!names.is_empty()).then(|| {
             format!(
-                "service {}: each port is a service of its own in IPVS, so that persistence may bring a client to one server on the first port and to another \
-                 on the next; `mark` in place of `port` brings it to the same on all",
+                "service {}: each port is a separate IPVS service, so persistence may send a client to different servers on different ports; use `mark` instead of `port` to keep it on one server",
                 listed(&names)
             )
         })
@@ -60,15 +60,15 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_may_come_to_two_servers_by_two_ports_is_told_of() {
+    fn note_on_persistence_across_ports() {
         let two = Ports::new([80, 443].map(|port| PortRange { first: port, last: port }).into());
         let mut rules = web();
         service(&mut rules).listener = Listener::Ports(Protocol::Tcp, two);
-        assert_eq!(rules.persistence_note(), None, "without persistence nobody expects one server");
+        assert_eq!(rules.persistence_note(), None, "no note without persistence");
         let timeout = Duration::from_secs(300);
         service(&mut rules).persistence = Some(Persistence { timeout, ipv4_prefix: 32, ipv6_prefix: 128, engine: None });
         assert!(
-            rules.persistence_note().unwrap().starts_with("service http: each port is a service of its own in IPVS, so that")
+            rules.persistence_note().unwrap().starts_with("service http: each port is a separate IPVS service, so")
         );
         let of_tcp = |ports| Listener::Ports(Protocol::Tcp, ports);
         for one in [of_tcp(Ports::one(443)), of_tcp(Ports::all()), Listener::Mark(1)] {

@@ -1,4 +1,5 @@
-//! Drains and weight overrides: sets them, and makes them follow their servers when the rules change.
+//! Sets drains and weight overrides, and makes them follow their servers across configuration
+//! changes.
 
 use super::{
     apply::CommandRefusal,
@@ -13,7 +14,7 @@ const FOLLOWS_FROM: Level = Level(3);
 /// a new machine with the old name or address.
 const REMEMBERED_S: u64 = 3600;
 
-/// A server that is new in the rules, or has a new address or port.
+/// A server that is new in the configuration, or has a new address or port.
 #[derive(Clone, Copy)]
 struct Arrival<'a> {
     service: &'a Service,
@@ -21,7 +22,7 @@ struct Arrival<'a> {
     is_service_new: bool,
 }
 
-/// The ways in which an arrival can be a removed server, best first.
+/// The ways to match an arrival to a removed server, best first.
 #[derive(Clone, Copy)]
 enum Likeness {
     /// Same service, address and port.
@@ -33,7 +34,7 @@ enum Likeness {
 }
 
 impl ClusterState {
-    /// Drains, disables, enables or weighs the servers that `selector` matches.
+    /// Drains, disables, enables or reweights the servers that `selector` matches.
     pub(super) fn maintain(
         &mut self,
         selector: &ServerSelector,
@@ -67,7 +68,7 @@ impl ClusterState {
         }
     }
 
-    /// Moves the overrides along with their servers, after the rules have changed from `before`.
+    /// Moves overrides along with their servers after the configuration has changed from `before`.
     pub(super) fn carry_overrides(&mut self, before: &RuleSet, unix_s: u64) {
         if self.level < FOLLOWS_FROM {
             let rules = &self.rules;

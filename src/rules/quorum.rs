@@ -1,4 +1,4 @@
-//! Which services have lost the quorum of their pool: the servers that take traffic have less weight together than an administrator wants. Pure.
+//! Tracks which services have less weight in rotation than their `quorum`.
 
 use super::{
     change::Command,
@@ -8,7 +8,7 @@ use crate::model::{PoolQuorum, Service, ServiceName};
 use std::collections::BTreeSet;
 
 impl ClusterState {
-    /// Counts again where `change`, which was applied, may have made a difference.
+    /// Re-evaluates the services that the applied `change` may have affected.
     pub(super) fn count_pools(&mut self, change: &Command) {
         let counted: Vec<(ServiceName, bool)> = match change {
             Command::Verdicts(changes) => {
@@ -19,7 +19,7 @@ impl ClusterState {
                     .filter_map(|service| self.count(service))
                     .collect()
             }
-            // The servers of a member that was in maintenance are enabled when it goes.
+            // A departing member's maintenance ends, which enables its servers.
             Command::Apply { .. }
             | Command::Edit { .. }
             | Command::Maintenance { .. }
@@ -47,19 +47,19 @@ impl ClusterState {
         }
     }
 
-    /// Whether a service is without its quorum now; `None`: it has none.
+    /// Whether the service has lost its quorum; `None` if it has none configured.
     fn count(&self, service: &Service) -> Option<(ServiceName, bool)> {
         let quorum = service.when_down.quorum?;
         Some((service.name.clone(), self.is_lost(service, quorum, self.pool_weights(service, &Verdicts::new()))))
     }
 
-    /// How a service stands to its quorum: `its servers that take traffic have weight 1 of 3 together, and its quorum is 2`. `None`: it has none.
+    /// Describes a service's weight relative to its quorum; `None` if it has none configured.
     pub fn quorum_text(&self, service: &Service) -> Option<String> {
         Some(text(service.when_down.quorum?, self.pool_weights(service, &Verdicts::new())))
     }
 
-    /// Why the sorry server of a service answers in place of all others, though some could: the service has lost its quorum. `None`: it does not. `heard`: verdicts that
-    /// count before the committed ones, while there is no leader.
+    /// The reason why the sorry server replaces a pool that still has healthy servers, if it does.
+    /// `local_verdicts` override the committed ones while there is no leader.
     pub fn why_gives_way(&self, service: &Service, heard: &Verdicts) -> Option<String> {
         let quorum = service.when_down.quorum.filter(|_| service.when_down.gives_way_below_quorum(service.servers.len()))?;
         let weights = self.pool_weights(service, heard);
@@ -70,7 +70,8 @@ impl ClusterState {
         quorum.is_lost(self.without_quorum.contains(&service.name), in_traffic, whole)
     }
 
-    /// The weight of the servers that are not down, drained or disabled, and that of all. One that was not judged yet takes traffic.
+    /// The weight of the servers that are not down, drained or disabled, and the total weight.
+    /// Servers without a verdict count as up.
     fn pool_weights(&self, service: &Service, heard: &Verdicts) -> (u64, u64) {
         let (mut in_traffic, mut whole) = (0, 0);
         for server in service.servers.values() {
@@ -86,7 +87,7 @@ impl ClusterState {
 }
 
 fn text(quorum: PoolQuorum, (in_traffic, whole): (u64, u64)) -> String {
-    format!("its servers that take traffic have weight {in_traffic} of {whole} together, and its quorum is {quorum}")
+    format!("weight in rotation is {in_traffic} of {whole}, quorum is {quorum}")
 }
 
 #[cfg(test)]
@@ -101,7 +102,7 @@ mod tests {
     };
 
     #[test]
-    fn a_quorum_is_lost_below_it_and_regained_by_as_many_as_it_says_and_goes_with_the_key() {
+    fn quorum_is_lost_and_regained_with_hysteresis() {
         let mut state = cluster();
         let mut rules = web();
         let like = rules.services[&name("http")].servers[&name("r1")].clone();
@@ -113,7 +114,7 @@ mod tests {
         let apply = |rules: &RuleSet| Command::Apply { base_revision: None, rules: rules.clone().into() };
         state.apply(&apply(&rules)).unwrap();
         let lost = |state: &ClusterState| state.without_quorum.contains(&name("http"));
-        assert!(!lost(&state), "all that were not judged yet count");
+        assert!(!lost(&state), "servers without a verdict count as up");
 
         let mut judged = |server, to| {
             state.apply(&Command::Verdicts(vec![verdict_change("http", server, to, "")])).unwrap();
@@ -139,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn weights_are_counted_as_administrators_have_them_and_a_server_of_weight_0_is_none() {
+    fn quorum_uses_weight_overrides() {
         let mut state = cluster();
         let mut rules = web();
         let http = rules.services.get_mut(&name("http")).unwrap();
@@ -158,12 +159,12 @@ mod tests {
             state.without_quorum.contains(&name("http"))
         };
         assert_eq!([weigh(1), weigh(2)], [true, false]);
-        let told = "its servers that take traffic have weight 2 of 3 together, and its quorum is 2";
+        let told = "weight in rotation is 2 of 3, quorum is 2";
         assert_eq!(state.quorum_text(&of_http).as_deref(), Some(told));
     }
 
     #[test]
-    fn a_service_gives_way_to_its_sorry_server_below_its_quorum_unless_a_floor_keeps_servers_in() {
+    fn sorry_server_takes_over_below_quorum_without_floor() {
         let (mut state, mut rules) = (cluster(), web());
         let http = rules.services.get_mut(&name("http")).unwrap();
         let like = http.servers[&name("r1")].clone();
@@ -172,9 +173,9 @@ mod tests {
         state.apply(&Command::Apply { base_revision: None, rules: rules.into() }).unwrap();
         let none = Verdicts::new();
         let heard = Verdicts::from([(target("http", "r2"), (Verdict::Down, Default::default()))]);
-        assert_eq!(state.why_gives_way(&service, &heard), None, "there is no other server to answer");
+        assert_eq!(state.why_gives_way(&service, &heard), None, "there is no sorry server");
         service.when_down.sorry_server = Some(like);
-        let told = "its servers that take traffic have weight 1 of 2 together, and its quorum is 2";
+        let told = "weight in rotation is 1 of 2, quorum is 2";
         assert_eq!(state.why_gives_way(&service, &none), None);
         assert_eq!(state.why_gives_way(&service, &heard).as_deref(), Some(told), "while there is no leader");
         state.apply(&Command::Verdicts(vec![verdict_change("http", "r2", Verdict::Down, "")])).unwrap();

@@ -1,10 +1,10 @@
-//! Warns of changes that a truncated cluster file would make: services that stop serving.
+//! Warns about changes that a truncated cluster file would cause: services that stop serving.
 
 use super::{RuleSet, Warning};
 use crate::model::Service;
 use std::collections::BTreeSet;
 
-/// The services that go or are left without servers when `wanted` replaces `present`.
+/// The services that are removed or left without servers when `wanted` replaces `present`.
 pub fn removals(present: &RuleSet, wanted: &RuleSet) -> Vec<Warning> {
     let serves = |service: &Service| !service.servers.is_empty() || service.when_down.sorry_server.is_some();
     let added = wanted.services.values().filter(|service| !present.services.contains_key(&service.name));

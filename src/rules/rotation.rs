@@ -1,8 +1,8 @@
-//! Decides the next step of the rotation of a gossip key or of the CA. All members have the new one before it is used, and none needs the old one
-//! when it is dropped. Pure.
+//! Decides the next step of a gossip key or CA rotation. Every member has the new one before it is
+//! used, and none needs the old one when it is dropped.
 //!
-//! Only members that are heard are waited for. A member that is not heard catches up when it is back: it gets the log and a new certificate without
-//! a current gossip key and without a valid certificate.
+//! Only reachable members are waited for. Others catch up on their return: they can fetch the log
+//! and a new certificate without a current gossip key or a valid certificate.
 
 use super::security::{Authorities, KeyRing, MAX_KEYS, Security};
 use crate::model::{Fingerprint, KeyId, NodeName};
@@ -12,11 +12,12 @@ use std::{
     time::Duration,
 };
 
-/// A key or CA that has been replaced is dropped so long after. A member that applies the log late still seals with the old key for a while, and a
-/// connection that was made with an old certificate can finish its first request.
+/// Delay before a replaced key or CA is dropped. A lagging member still encrypts with the old key
+/// for a while, and a connection made with an old certificate can finish its first request.
 pub const DROP_AFTER: Duration = Duration::from_secs(60);
 
-/// Which gossip keys and CAs a member has, as it gossips. Empty for a member that has gossiped nothing yet: the rotation waits for it.
+/// The gossip keys and CAs that a member reports. Empty until it has gossiped, so the rotation
+/// waits for it.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct KeyInventory {
     /// Gossip keys that it accepts.
@@ -32,16 +33,16 @@ pub struct KeyInventory {
 /// The stage of a rotation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RotationStage {
-    /// Members fetch this gossip key, which is used once they have it.
+    /// Members are fetching this gossip key. It is used once all have it.
     Key(KeyId),
-    /// Members fetch this CA, which signs once they trust it.
+    /// Members are fetching this CA. It issues certificates once all trust it.
     Authority(Fingerprint),
-    /// Members get certificates of this CA; the former CA is dropped once they have them.
+    /// Members are renewing their certificates with this CA. The old CA is dropped afterwards.
     Certificates(Fingerprint),
 }
 
 impl RotationStage {
-    /// The stage at present; `None` when no rotation is under way.
+    /// The current stage; `None` if no rotation is in progress.
     pub fn of(security: &Security) -> Option<Self> {
         let Security { keyring, authorities, .. } = security;
         let renewing = authorities.issuing.filter(|_| authorities.trusted.len() > 1);
@@ -72,45 +73,38 @@ impl fmt::Display for RotationStage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Key(id) => write!(f, "gossip key {id} is being distributed"),
-            Self::Authority(ca) => write!(f, "ca {ca} is being distributed"),
-            Self::Certificates(_) => f.write_str("certificates of the former ca are being replaced"),
+            Self::Authority(ca) => write!(f, "CA {ca} is being distributed"),
+            Self::Certificates(_) => f.write_str("certificates from the old CA are being replaced"),
         }
     }
 }
 
-/// What the decision depends on.
 #[derive(Clone, Copy, Debug)]
 pub struct RotationInput<'a> {
-    /// The security part of the replicated state.
     pub security: &'a Security,
-    /// The leader, which decides this.
+    /// The leader.
     pub me: &'a NodeName,
-    /// The key inventories of the members that are heard, the leader among them.
+    /// The key inventories of reachable members, including the leader.
     pub live: &'a BTreeMap<NodeName, KeyInventory>,
-    /// For how long this leader has seen the present primary key as the primary one.
+    /// Time since this leader first saw the current primary key.
     pub key_age: Duration,
-    /// For how long this leader has seen the present issuing CA as the issuing one.
+    /// Time since this leader first saw the current issuing CA.
     pub authority_age: Duration,
-    /// No node that has left is sent entries of the log any more, so a new key in the log does not reach it.
+    /// No departed node still receives log entries, so none can learn a new key.
     pub leavers_are_out: bool,
 }
 
-/// The next change. Making it twice does no harm.
+/// The next rotation step. Steps are idempotent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Wanted {
-    /// Make a new gossip key.
     AddKey,
-    /// Seal with this one from now on.
     PromoteKey(KeyId),
-    /// Stop accepting this one.
     DropKey(KeyId),
-    /// Sign with this CA from now on.
     PromoteAuthority(Fingerprint),
-    /// Stop trusting this CA.
     DropAuthority(Fingerprint),
 }
 
-/// The next change that is needed and safe now, if there is one.
+/// The next step that is both needed and safe now.
 pub fn next(input: &RotationInput) -> Option<Wanted> {
     if !input.live.contains_key(input.me) {
         return None;

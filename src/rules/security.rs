@@ -13,80 +13,75 @@ pub use authorities::{Authorities, MAX_AUTHORITIES};
 pub use keyring::{KeyRing, MAX_KEYS};
 pub use refusal::SecurityRefusal;
 
-/// Most join tokens at a time; expired ones make room.
+/// Maximum join tokens at a time. Expired ones are evicted to make room.
 pub const MAX_TOKENS: usize = 1000;
-/// An expired token is kept for so long, if there is room, so that its use can be answered with "expired".
+/// An expired token is kept this long, space permitting, so that using it reports "expired".
 const FORGOTTEN_AFTER_S: u64 = 86_400;
-/// Most remote identities.
 pub const MAX_IDENTITIES: usize = 1000;
 /// The security part of the replicated state.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Security {
     /// The cluster's own CAs. Empty with an external CA (`[tls]` in agent.toml).
     pub authorities: Authorities,
-    /// The keys that datagrams are sealed with.
+    /// The keys that encrypt and authenticate datagrams.
     pub keyring: KeyRing,
     /// Join tokens that are neither used up nor revoked.
     pub tokens: BTreeMap<TokenId, Token>,
-    /// Persons and programs that may use the remote API with a certificate of the cluster's CA.
+    /// Users and programs that may use the remote API with a certificate from the cluster's CA.
     pub identities: BTreeMap<IdentityName, RemoteIdentity>,
-    /// Names of removed nodes that an external CA has certified. Always empty with the cluster's own CA.
+    /// Names of removed nodes. Only used with an external CA.
     pub barred: Barred,
 }
 
-/// What a node needs to check datagrams: the gossip keys, and the address and public key of each member.
+/// The data needed to verify datagrams: the gossip keys, and each member's address and public key.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct PeerKeys {
-    /// Gossip keys.
     pub keyring: KeyRing,
-    /// For each member the address that it sends from, and the public key of what it signs with.
+    /// Each member's source address and signing key.
     pub members: BTreeMap<NodeId, (SocketAddr, PublicKey)>,
-    /// Members by name: node states that are passed on name their node.
+    /// Forwarded node states identify their node by name.
     pub names: BTreeMap<NodeName, NodeId>,
-    /// How many entries the rules let a node state have, so that no more than that is held of anyone.
+    /// The maximum entries per node state under the current configuration, which bounds memory per
+    /// peer.
     pub entries: usize,
 }
 
-/// What the cluster knows of a join token. The signing key is in the token itself, which only its holder has.
+/// The cluster's record of a join token. Only the token itself contains the signing key.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Token {
-    /// The public key that checks the holder's signature.
+    /// Verifies the token holder's signature.
     pub key: PublicKey,
-    /// A node that joins with it may have these roles or some of them.
+    /// A joining node may take any subset of these roles.
     pub roles: Roles,
-    /// How many nodes may still join with it.
     pub uses_left: u32,
-    /// When it expires. Unix seconds.
     pub expires_unix_s: u64,
-    /// The director on which it was made.
+    /// The director that created the token.
     pub made_by: NodeName,
-    /// The CA that a joining node can recognise by the token. The token ends with that CA.
+    /// The CA that the token pins for the joining node. Dropping that CA revokes the token.
     pub authority: Fingerprint,
 }
 
-/// The use of a token. Its time is part of the entry, because no clock is read when an entry is applied.
+/// One use of a token. The entry carries the time, because applying it must not read a clock.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct TokenUse {
-    /// The token.
     pub id: TokenId,
-    /// When it was used, by the leader's clock. Unix seconds.
+    /// By the leader's clock.
     pub at_unix_s: u64,
 }
 
-/// A person or a program that may use the remote API.
+/// A user or program that may use the remote API.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RemoteIdentity {
-    /// What it may do.
     pub access: Access,
     /// SHA-256 of its certificate. Another certificate with the same name is not accepted.
     pub certificate: Fingerprint,
-    /// When the certificate ends. Unix seconds.
+    /// The certificate's expiry.
     pub expires_unix_s: u64,
-    /// The CA that has signed the certificate. The identity ends with that CA.
+    /// The issuing CA. Dropping it revokes the identity.
     pub authority: Fingerprint,
 }
 
-/// The security state with which a cluster begins.
+/// The initial security state of a cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Founding {
     /// The cluster's CA, fingerprint and DER; `None` with an external CA.
@@ -98,50 +93,41 @@ pub struct Founding {
 /// A change of the security state.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum SecurityChange {
-    /// A token is made. Tokens that expired long before `at_unix_s` are forgotten.
+    /// Creates a token, and forgets tokens that expired long before `at_unix_s`.
     TokenMade {
-        /// Its id.
         id: TokenId,
-        /// Its key, roles, uses and end.
         token: Token,
-        /// The leader's clock, see [`Command::by_clock`](super::Command::by_clock).
+        /// By the leader's clock.
         at_unix_s: u64,
     },
-    /// A token is revoked.
     TokenRevoked(TokenId),
-    /// A gossip key is accepted from now on, and used once it is promoted.
+    /// Adds a gossip key. It is accepted at once and used after promotion.
     KeyAdded {
-        /// The key.
         key: Secret,
-        /// [`KeyRing::departures`] at a time when the maker of the key knew that no node that had left was sent entries any more; `None` if the
-        /// maker did not check.
+        /// The value of [`KeyRing::departures`] when the proposer confirmed that no departed node
+        /// still received log entries; `None` if it did not check.
         departures: Option<u64>,
     },
-    /// Datagrams are sealed with this key from now on.
+    /// Makes this the key for outgoing datagrams.
     KeyPromoted(KeyId),
-    /// A key is no longer accepted.
     KeyDropped(KeyId),
-    /// A CA is trusted from now on, and issues once it is promoted.
+    /// Adds a CA. It is trusted at once and issues certificates after promotion.
     AuthorityAdded {
         /// SHA-256 of `der`.
         fingerprint: Fingerprint,
-        /// Its certificate.
+        /// The CA certificate.
         der: Vec<u8>,
     },
-    /// New certificates are signed by this CA from now on.
     AuthorityPromoted(Fingerprint),
-    /// A CA is no longer trusted. Its tokens and its remote identities end with it.
+    /// Stops trusting a CA, and revokes its tokens and remote identities.
     AuthorityDropped(Fingerprint),
-    /// A remote identity is made. It replaces an older one of the same name.
+    /// Adds a remote identity, replacing any of the same name.
     IdentityAdded {
-        /// Its name.
         name: IdentityName,
-        /// Its access and its certificate.
         identity: RemoteIdentity,
     },
-    /// A remote identity is revoked.
     IdentityRevoked(IdentityName),
-    /// A barred node may come back with its certificate.
+    /// Lifts the bar on a node name.
     NodeAllowed(NodeName),
 }
 
@@ -160,7 +146,6 @@ impl Security {
         Self { authorities, keyring, ..Self::default() }
     }
 
-    /// Whether certificates come from an external CA.
     pub fn is_foreign(&self) -> bool {
         self.authorities.issuing.is_none()
     }
@@ -209,10 +194,11 @@ impl Security {
         Ok(())
     }
 
-    /// Checks that a token admits a node with `roles` at this time. The proposer of the use checks the holder's signature.
+    /// Checks that a token admits a node with `roles` at the given time. The proposer verifies the
+    /// holder's signature.
     ///
     /// # Errors
-    /// The token is unknown, has expired, or is for other roles.
+    /// The token is unknown, has expired, or does not cover the roles.
     pub fn check_token(&self, token: &TokenUse, roles: &Roles) -> Result<&Token, SecurityRefusal> {
         let known = self.tokens.get(&token.id).ok_or(SecurityRefusal::NoSuchToken(token.id))?;
         if token.at_unix_s >= known.expires_unix_s {

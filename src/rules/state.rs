@@ -1,4 +1,4 @@
-//! The replicated state: members, rule set, committed verdicts.
+//! The replicated state: members, configuration and committed verdicts.
 
 use super::security::Security;
 use crate::base::shared::Shared;
@@ -14,12 +14,10 @@ use std::{
     time::Duration,
 };
 
-/// One real server of one service: what is observed, and what a verdict is about.
+/// One real server of one service: the unit of health checks and verdicts.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Target {
-    /// The service.
     pub service: ServiceName,
-    /// The server in it.
     pub server: ServerName,
 }
 
@@ -35,16 +33,13 @@ impl fmt::Debug for Target {
     }
 }
 
-/// The rules: VIP groups and services. `config::cluster` has checked that they fit together.
+/// The cluster configuration: VIP groups, services and global settings. It was validated when the
+/// cluster file was parsed.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct RuleSet {
-    /// VIP groups by name.
     pub vips: BTreeMap<VipName, VipGroup>,
-    /// Services by name.
     pub services: BTreeMap<ServiceName, Shared<Service>>,
-    /// Settings of IPVS itself.
     pub ipvs: IpvsSettings,
-    /// Whether VIP groups spread over the directors.
     #[serde(default)]
     pub rebalance: Rebalance,
     /// Members that are only real servers are removed after being unreachable for this long.
@@ -53,20 +48,18 @@ pub struct RuleSet {
 }
 
 impl RuleSet {
-    /// Leaves out what is not for a reader who may change nothing: the keys that sign VRRP
-    /// advertisements, and the inline credentials of checks.
+    /// Redacts VRRP signing keys and inline check credentials, for read-only clients.
     pub fn hide_secrets(&mut self) {
         let signed = self.vips.values_mut().filter_map(|group| group.vrrp.as_mut()?.hmac.as_mut());
         signed.for_each(VrrpHmac::hide_keys);
         self.services.values_mut().for_each(|service| service.redact_checks());
     }
 
-    /// The interfaces that VIP groups go on, as the cluster file calls them.
+    /// The interfaces of all VIP groups, by their names in the cluster file.
     pub fn interfaces(&self) -> BTreeSet<&str> {
         self.vips.values().flat_map(VipGroup::interfaces).collect()
     }
 
-    /// Whether all VIP groups are on the same interface.
     pub fn is_on_one_interface(&self) -> bool {
         self.interfaces().len() == 1
     }
@@ -88,7 +81,7 @@ impl RuleSet {
         self.services.values().flat_map(|service| targets_of(service))
     }
 
-    /// The real servers that a person means.
+    /// The servers that `selector` matches.
     pub fn meant<'a>(&'a self, selector: &'a ServerSelector) -> impl Iterator<Item = Target> + 'a {
         let services =
             self.services.values().filter(|service| selector.service.as_ref().is_none_or(|meant| meant.matches(&service.name)));
@@ -113,7 +106,7 @@ fn target_of<'a>(service: &'a Service, server: &'a RealServer) -> (Target, &'a S
     (Target { service: service.name.clone(), server: server.name.clone() }, service, server)
 }
 
-/// A committed verdict on a target. A target without one has not been judged since it came into the rule set.
+/// The committed health state of a target. A newly configured target has none yet.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Verdict {
@@ -123,17 +116,19 @@ pub enum Verdict {
     Down,
 }
 
-/// Verdicts, each with what it rests on: most of them on the same.
+/// Verdicts with their reasons. Most share the same reason.
 pub type Verdicts = BTreeMap<Target, (Verdict, Shared<VerdictReason>)>;
 
-/// What a verdict rests on.
+/// The evidence for a verdict.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct VerdictReason {
     /// The votes in one line.
     pub text: String,
-    /// For how long a majority must find the server up before it is taken in again, where it is kept out for changing too often.
+    /// Set while a flapping server is held down: the time for which a majority must find it up
+    /// before it is restored.
     pub held_back: Option<Duration>,
-    /// Since when the verdict is what it is, in Unix milliseconds of the leader: a label for people. 0: that is not known.
+    /// When the verdict last changed, in Unix milliseconds on the leader; 0 if unknown. For display
+    /// only.
     pub since_unix_ms: u64,
 }
 
@@ -155,16 +150,16 @@ impl fmt::Display for VerdictReason {
     }
 }
 
-/// What is known of a member that an administrator keeps empty.
+/// The maintenance record of an evacuated member.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct NodeMaintenance {
-    /// Since when, in Unix seconds: a label for people.
+    /// For display only.
     pub since_unix_s: u64,
-    /// Its servers that are drained because of it, and not because somebody has said so of them.
+    /// Servers drained by the node's maintenance rather than by an explicit override.
     pub drained: BTreeSet<Target>,
 }
 
-/// A server that left the rules while it was drained, disabled or had another weight.
+/// A server that was removed from the configuration while it had overrides.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RemovedServer {
     /// The protocol and ports, or the mark, of its service.
@@ -177,30 +172,27 @@ pub struct RemovedServer {
     pub unix_s: u64,
 }
 
-/// The replicated state: all that the Raft log decides.
+/// The state that the Raft log replicates.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct ClusterState {
-    /// Made at `init`; empty before the first entry is applied.
+    /// Generated by `init`; empty until the first entry is applied.
     pub cluster_id: String,
     /// The cluster's timing profile, fixed at `init`.
     pub timing: TimingProfile,
-    /// Grows by one with every change of `rules`.
+    /// Incremented by every change of `rules`.
     pub revision: u64,
-    /// The rules, as last applied.
     pub rules: Shared<RuleSet>,
-    /// Committed verdicts, each with the votes of its last change.
+    /// Each with the votes behind its last change.
     pub verdicts: Shared<Verdicts>,
-    /// What administrators say of single servers beside the rules. A target is in here only while it is in the rules.
+    /// Administrative overrides. Only configured targets have an entry.
     pub maintenance: Shared<BTreeMap<Target, Maintenance>>,
-    /// Members that administrators keep empty: they hold no VIPs, and their servers get no new connections.
+    /// Evacuated members: they hold no VIPs, and their servers get no new connections.
     pub nodes_in_maintenance: BTreeMap<NodeName, NodeMaintenance>,
-    /// Services of which too little weight takes traffic for their `quorum`, until enough does again.
+    /// Services whose weight in rotation is below their `quorum`.
     pub without_quorum: Shared<BTreeSet<ServiceName>>,
-    /// Members by name.
     pub nodes: BTreeMap<NodeName, NodeRecord>,
-    /// CAs, gossip keys, tokens, remote identities, barred names.
     pub security: Security,
-    /// The number that was given last. A number is never given twice.
+    /// The last node ID assigned. IDs are never reused.
     pub next_node: u64,
     /// The formats and features that the cluster uses.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -211,22 +203,20 @@ pub struct ClusterState {
 }
 
 impl ClusterState {
-    /// The member with this number.
     pub fn node_by_id(&self, id: NodeId) -> Option<&NodeRecord> {
         self.nodes.values().find(|node| node.id == id)
     }
 
-    /// The members that have the role director, by name.
+    /// The members with the director role, sorted by name.
     pub fn directors(&self) -> impl Iterator<Item = &NodeRecord> {
         self.nodes.values().filter(|node| node.roles.has(Role::Director))
     }
 
-    /// Whether this is a member that has the role director.
     pub fn is_director(&self, name: &NodeName) -> bool {
         self.nodes.get(name).is_some_and(|node| node.roles.has(Role::Director))
     }
 
-    /// The member that is a real server: the one that it names or, where it names none, the one at its address.
+    /// The member that runs `server`: the one that it names, or else the one with its address.
     pub fn node_of(&self, server: &RealServer) -> Option<&NodeRecord> {
         match &server.node {
             Some(name) => self.nodes.get(name),
@@ -234,14 +224,13 @@ impl ClusterState {
         }
     }
 
-    /// Whether the machine with this address, that of a member, is the real server.
+    /// True if the member at address `own` runs `server`.
     pub fn is_at(&self, server: &RealServer, own: IpAddr) -> bool {
-        // Where no member is named, the one that is meant has the server's address.
         let named = server.node.as_ref().and_then(|name| self.nodes.get(name));
         named.map_or(server.address, |node| node.addr.ip()) == own
     }
 
-    /// The member whose address this is: its agent is the agent of a real server there.
+    /// The member with this address.
     pub fn node_at(&self, address: IpAddr) -> Option<&NodeRecord> {
         self.nodes.values().find(|node| node.addr.ip() == address)
     }

@@ -1,164 +1,131 @@
-//! Warnings of `plan` and `apply` about rules that are legal but probably not meant.
+//! Warnings from `plan` and `apply` about valid settings that are probably mistakes.
 
 use crate::model::{NodeName, Roles, ServerName, ServiceName, VipName, network::MODULE_PACKAGES};
 use serde::{Deserialize, Serialize};
 use std::{fmt, net::IpAddr};
 
-/// Most names in one line.
+/// Maximum names listed in one line.
 const NAMED: usize = 8;
 
-/// Something that an operator should look at before the rules are applied.
+/// A problem that an operator should review before applying a configuration.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "warning", rename_all = "kebab-case")]
 pub enum Warning {
     /// No member has a server's address, and the server is not marked as agentless.
     ServerIsNoMember {
-        /// The service.
         service: ServiceName,
-        /// The server in it.
         server: ServerName,
-        /// Its address in the rules.
         address: IpAddr,
     },
-    /// The member that has a server's address lacks the role real-server.
+    /// The member at a server's address lacks the real-server role.
     ServerHasOtherRoles {
-        /// The service.
         service: ServiceName,
-        /// The server in it.
         server: ServerName,
-        /// The member.
         node: NodeName,
-        /// Its roles.
         roles: Roles,
     },
-    /// No director that is heard can hold a group.
+    /// No reachable director has a group's interface.
     NoDirectorHasInterface {
-        /// The group.
         vip: VipName,
-        /// The director that holds it now, and gives it up.
+        /// The current holder, which will release the group.
         holder: Option<NodeName>,
-        /// Every director that is heard.
+        /// All reachable directors.
         directors: Vec<MissingInterface>,
-        /// Directors that have not said which interfaces they have.
+        /// Directors that have not reported their interfaces.
         unknown: Vec<NodeName>,
     },
     /// Some directors cannot take a group over.
     SomeDirectorsLackInterface {
-        /// The group.
         vip: VipName,
-        /// The director that holds it now, and gives it up to another.
+        /// The current holder, if it will have to hand the group over.
         holder: Option<NodeName>,
-        /// The directors that lack the interface.
         directors: Vec<MissingInterface>,
     },
-    /// A group is for directors that the cluster does not have.
+    /// `prefer` or `only` names nodes that are not directors.
     VipNamesNoDirectors {
-        /// The group.
         vip: VipName,
-        /// Those that are named.
         nodes: Vec<NodeName>,
-        /// All others are excluded, so that no director can hold it.
+        /// `only` excludes all actual directors.
         nobody: bool,
     },
-    /// Directors are to tell each other of connections, and some do not know by which interface.
+    /// Connection sync is on, but some directors cannot infer its interface.
     DirectorsLackSyncInterface {
-        /// Those whose agents have addresses that are of no network.
+        /// Directors whose agent address has no on-link network.
         nodes: Vec<NodeName>,
     },
-    /// The kernels of some nodes have not what the rules need of them.
+    /// Some nodes lack a required kernel module.
     NodesLackModule {
         /// The kernel module, for example `ip_vs_mh`.
         module: String,
         /// A service that needs it.
         service: ServiceName,
-        /// The nodes.
         nodes: Vec<NodeName>,
     },
-    /// The kernels of some directors have not a sysctl of IPVS that the rules set.
+    /// Some directors lack a configured IPVS sysctl.
     DirectorsLackSysctl {
         /// Its name in `net.ipv4.vs`.
         sysctl: String,
-        /// One with a similar name that a kernel has.
+        /// A similar name that exists.
         near: Option<String>,
-        /// The directors.
         nodes: Vec<NodeName>,
     },
-    /// Settings of IPVS are for one director, and the cluster has none with that name.
+    /// `[ipvs.node.NAME]` names no director.
     IpvsNamesNoDirector {
-        /// The name.
         node: NodeName,
         /// A director with a similar name.
         near: Option<String>,
     },
-    /// Some nodes that would observe servers of a service cannot run its script.
+    /// Some observers cannot run a service's check script.
     ObserversLackScripts {
-        /// The service.
         service: ServiceName,
-        /// The nodes: their agent.toml has no `[scripts]`.
+        /// Observers without `[scripts]` in their agent.toml.
         nodes: Vec<NodeName>,
-        /// Others can. `false`: of some server nobody can, so that it is never judged.
+        /// False if some server has no observer that can run it, and so never gets a verdict.
         decided: bool,
     },
-    /// Probes of a service are to leave by an interface that some directors, which observe its servers, do not have.
+    /// Some directors lack the interface that a service's check must use.
     ObserversLackInterface {
-        /// The service.
         service: ServiceName,
-        /// The interface.
         interface: String,
-        /// The directors.
         nodes: Vec<NodeName>,
     },
-    /// Servers of a service are to be asked from an address that some of their observers do not have.
+    /// Some observers lack the source address that a service's check needs.
     ObserversLackAddress {
-        /// The service.
         service: ServiceName,
-        /// What is wanted: `an IPv6 address`, `10.1.0.0/24`.
+        /// For example `an IPv6 address` or `10.1.0.0/24`.
         from: String,
-        /// The directors, and the others in whose place nobody can ask.
+        /// The directors, and other observers that have no substitute.
         nodes: Vec<NodeName>,
     },
-    /// Packets for a server may be longer in their tunnel than its interface takes.
+    /// Tunnelled packets may exceed a server's MTU.
     TunnelIsNarrow {
-        /// The service.
         service: ServiceName,
-        /// The server in it.
         server: ServerName,
-        /// The server's node.
         node: NodeName,
-        /// The longest packet that its interface takes, in bytes.
         mtu: u32,
-        /// A director whose interface takes longer ones.
+        /// A director with a larger MTU.
         director: NodeName,
-        /// How long, in bytes.
         directors_mtu: u32,
     },
-    /// A VIP is in no network of the interface that it goes on.
+    /// A VIP is outside all networks of its interface.
     VipIsOutside {
-        /// The group.
         vip: VipName,
-        /// The address.
         address: IpAddr,
         /// A director.
         node: NodeName,
-        /// Its interface.
         interface: String,
         /// The networks of that interface.
         networks: Vec<String>,
     },
-    /// A VIP is the address of a machine.
+    /// A VIP is a member's own address.
     VipIsAHostsAddress {
-        /// The group.
         vip: VipName,
-        /// The address.
         address: IpAddr,
-        /// The member whose address it is.
         node: NodeName,
     },
-    /// A machine that is no member answers for a VIP.
+    /// A non-member answers for a VIP.
     VipAnswers {
-        /// The group.
         vip: VipName,
-        /// The address.
         address: IpAddr,
         /// The MAC address that answered, for example `02:00:0a:00:00:0a`.
         hardware_address: String,
@@ -169,17 +136,14 @@ pub enum Warning {
     },
     /// IPVS cannot translate the responses of a service with `one_packet`.
     OnePacketWithNat {
-        /// The service.
         service: ServiceName,
     },
     /// A check connects to MySQL's port without logging in.
     TcpCheckOfMysql {
-        /// The service.
         service: ServiceName,
     },
     /// A VIP is in a VRF, and a server is on none of the director's networks.
     ServerIsBeyondVrf {
-        /// The service.
         service: ServiceName,
         /// The first such server.
         server: IpAddr,
@@ -190,36 +154,32 @@ pub enum Warning {
     },
     /// Services that have servers now are missing from the file.
     ServicesAreRemoved {
-        /// The services.
         services: Vec<ServiceName>,
     },
     /// A service is new or has servers now, and has none in the file.
     ServiceHasNoServers {
-        /// The service.
         service: ServiceName,
     },
 }
 
-/// A director that lacks the interface on which it would put a group.
+/// A director that lacks a group's interface.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct MissingInterface {
-    /// The director.
     pub node: NodeName,
-    /// The interface that it lacks.
     pub interface: String,
-    /// Whether its agent.toml names that interface, and not the cluster file.
+    /// True if the name comes from its agent.toml rather than the cluster file.
     pub configured: bool,
-    /// The interfaces that it has, without `lo`.
+    /// Its actual interfaces, except `lo`.
     pub has: Vec<String>,
 }
 
 impl fmt::Display for MissingInterface {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let whose = if self.configured { " (as its agent.toml says)" } else { "" };
+        let whose = if self.configured { " (set in its agent.toml)" } else { "" };
         write!(f, "{} has no {}{whose}", self.node, self.interface)?;
         match self.has.as_slice() {
             [] => Ok(()),
-            has => write!(f, ", it has {}", listed(has)),
+            has => write!(f, ", only {}", listed(has)),
         }
     }
 }
@@ -232,19 +192,19 @@ impl fmt::Display for Warning {
 }
 
 impl Warning {
-    /// The next step, for the warnings that `status` reports too. The others have it in their text.
+    /// The next step, for warnings that `status` also reports. The others include it in their text.
     pub fn fix(&self) -> Option<String> {
         Some(match self {
-            Warning::NoDirectorHasInterface { .. } => "correct `interface`, or make that interface".to_owned(),
+            Warning::NoDirectorHasInterface { .. } => "correct `interface`, or create that interface".to_owned(),
             Warning::SomeDirectorsLackInterface { .. } => {
-                "correct `interface`, make that interface, or say in that node's agent.toml what it is called there".to_owned()
+                "correct `interface`, create that interface, or map it in that node's agent.toml".to_owned()
             }
-            Warning::DirectorsLackSyncInterface { .. } => "say `interface` in [ipvs.sync]".to_owned(),
-            Warning::NodesLackModule { .. } => format!("install the package with the kernel's modules there ({MODULE_PACKAGES})"),
+            Warning::DirectorsLackSyncInterface { .. } => "set `interface` in [ipvs.sync]".to_owned(),
+            Warning::NodesLackModule { .. } => format!("install the kernel modules package there ({MODULE_PACKAGES})"),
             Warning::DirectorsLackSysctl { near, .. } => {
                 format!("correct the name{}, or use a newer kernel there", meant(near.as_deref()))
             }
-            Warning::VipIsAHostsAddress { .. } => "use an address that no machine has".to_owned(),
+            Warning::VipIsAHostsAddress { .. } => "use an unused address".to_owned(),
             _ => return None,
         })
     }
@@ -258,85 +218,79 @@ impl Warning {
         match self {
             Warning::ServerIsNoMember { service, server, address } => write!(
                 f,
-                "server {service}/{server}: no member of the cluster is at {address}, so no agent puts the VIP in place there, and it gets no traffic; \
-                 correct its address, or let that machine join"
+                "server {service}/{server}: no cluster member has the address {address}, so no agent configures the VIP there and it gets no traffic; correct the address, or join that machine to the cluster"
             ),
             Warning::ServerHasOtherRoles { service, server, node, roles } => write!(
                 f,
-                "server {service}/{server}: {node} is no real server ({roles}), so it does not put the VIP in place and gets no traffic; \
-                 correct the address, or run `lvs-agent node rename-roles {node} --roles {},real-server`",
+                "server {service}/{server}: {node} is not a real server ({roles}), so it does not configure the VIP and gets no traffic; correct the address, or run `lvs-agent node set-roles {node} --roles {},real-server`",
                 roles.to_string().replace(' ', "")
             ),
             Warning::NoDirectorHasInterface { vip, holder, directors, unknown } => {
-                write!(f, "vip {vip}: no director that is heard has its interface: {}", joined(directors))?;
+                write!(f, "vip {vip}: no reachable director has its interface: {}", joined(directors))?;
                 if !unknown.is_empty() {
-                    write!(f, "; of {} it is not known", listed(unknown))?;
+                    write!(f, "; unknown for {}", listed(unknown))?;
                 }
                 match holder {
-                    Some(holder) => write!(f, "; {holder} holds it now and gives it up, then nobody holds it")?,
-                    None => write!(f, "; nobody can hold it")?,
+                    Some(holder) => write!(f, "; {holder} will release it, leaving no active director")?,
+                    None => write!(f, "; no director can hold it")?,
                 }
                 Ok(())
             }
             Warning::SomeDirectorsLackInterface { vip, holder, directors } => {
                 write!(f, "vip {vip}: {}", joined(directors))?;
                 match holder {
-                    Some(holder) => write!(f, "; {holder} holds it now and gives it up")?,
-                    None => write!(f, "; it cannot be taken over there")?,
+                    Some(holder) => write!(f, "; {holder} is active and will release it")?,
+                    None => write!(f, "; it cannot fail over there")?,
                 }
                 Ok(())
             }
             Warning::VipNamesNoDirectors { vip, nodes, nobody } => {
-                let then = if *nobody { ", and as it is for nobody else, nobody can hold it" } else { "" };
+                let then = if *nobody { ", and no other director may hold it" } else { "" };
                 let nodes = listed(nodes);
                 write!(
                     f,
-                    "vip {vip}: the cluster has no director {nodes}{then}; correct `prefer` or `only`, or let it join as one"
+                    "vip {vip}: the cluster has no director {nodes}{then}; correct `prefer` or `only`, or join it as a director"
                 )
             }
             Warning::DirectorsLackSyncInterface { nodes } => write!(
                 f,
-                "[ipvs.sync] does nothing on {}: the agent's address there is a /32 or /128, or on lo, so that it names no interface to tell other \
-                 directors of connections by",
+                "[ipvs.sync] has no effect on {}: the agent's address there is a /32 or /128, or on lo, so the sync interface cannot be inferred",
                 listed(nodes)
             ),
             Warning::NodesLackModule { module, service, nodes } => {
-                write!(f, "service {service}: it needs the kernel module {module}, which {} cannot load", listed(nodes))
+                write!(f, "service {service}: needs the kernel module {module}, which {} cannot load", listed(nodes))
             }
             Warning::DirectorsLackSysctl { sysctl, nodes, .. } => {
-                write!(f, "ipvs: the kernel of {} has no sysctl net.ipv4.vs.{sysctl} and does without it", listed(nodes))
+                write!(f, "ipvs: the kernel of {} has no sysctl net.ipv4.vs.{sysctl}, so it is ignored there", listed(nodes))
             }
             Warning::IpvsNamesNoDirector { node, near } => write!(
                 f,
-                "ipvs: the cluster has no director {node}, so that [ipvs.node.{node}] does nothing; correct the name{}, or let it join as one",
+                "ipvs: the cluster has no director {node}, so [ipvs.node.{node}] has no effect; correct the name{}, or join it as a director",
                 meant(near.as_deref())
             ),
             Warning::ObserversLackScripts { service, nodes, decided: true } => write!(
                 f,
-                "service {service}: {} cannot run its script, and the other observers decide without; to have a vote of theirs, set [scripts] in agent.toml there",
+                "service {service}: {} cannot run its check script, so the other checkers decide alone; set [scripts] in agent.toml there",
                 listed(nodes)
             ),
             Warning::ObserversLackScripts { service, nodes, decided: false } => write!(
                 f,
-                "service {service}: no observer of some server can run its script, so that its health is never known; set [scripts] in agent.toml of {}",
+                "service {service}: some server has no checker that can run its check script, so its health stays unknown; set [scripts] in agent.toml on {}",
                 listed(nodes)
             ),
             Warning::ObserversLackInterface { service, interface, nodes } => write!(
                 f,
-                "service {service}: its probes are to leave by {interface}, and there is none on {}, where its servers cannot be asked; \
-                 correct `interface` of its check, or make that interface",
+                "service {service}: its check uses interface {interface}, which is missing on {}; correct the check's `interface`, or create that interface",
                 listed(nodes)
             ),
             Warning::ObserversLackAddress { service, from, nodes } => write!(
                 f,
-                "service {service}: its servers are asked from {from}, and no such address is on {}, where they cannot be asked; \
-                 add one there, or correct the check",
+                "service {service}: its check needs a source address ({from}), which is missing on {}; add one there, or correct the check",
                 listed(nodes)
             ),
             Warning::TunnelIsNarrow { service, server, node, mtu, director, directors_mtu } => write!(
                 f,
-                "server {service}/{server}: the tunnel has no room for long packets: {director} sends up to {directors_mtu} bytes, and {node} takes {mtu}; \
-                 give both interfaces the same MTU (`ip link`)"
+                "server {service}/{server}: large tunnelled packets will be dropped: the MTU is {directors_mtu} on {director} but {mtu} on {node}; give both interfaces the same MTU (`ip link`)"
             ),
             Warning::OnePacketWithNat { service } => write!(
                 f,
@@ -363,19 +317,17 @@ impl Warning {
                 let networks = if networks.is_empty() { none.to_owned() } else { listed(networks) };
                 write!(
                     f,
-                    "vip {vip}: {address} is on {interface}, which on {node} is in {networks}: neighbours do not look for it there; \
-                     correct the address or the interface, or have your routers look for it on that network"
+                    "vip {vip}: {address} is outside the networks of {interface} on {node} ({networks}), so neighbours will not find it; correct the address or the interface, or route it to that network"
                 )
             }
             Warning::VipIsAHostsAddress { vip, address, node } => {
-                write!(f, "vip {vip}: {address} is the address of {node}, which would lose its traffic to whoever holds the VIP")
+                write!(f, "vip {vip}: {address} is the address of {node}, which would lose its traffic to the active director")
             }
             Warning::VipAnswers { vip, address, hardware_address, interface, seen_by } => {
                 let by = if address.is_ipv4() { "ARP" } else { "neighbour discovery" };
                 write!(
                     f,
-                    "vip {vip}: {address} is in use: {hardware_address} answers for it by {by} on {interface} of {seen_by}; use an address that no machine has, \
-                     or take it off there"
+                    "vip {vip}: {address} is in use: {hardware_address} answers for it by {by} on {interface} of {seen_by}; use an unused address, or remove it from that machine"
                 )
             }
         }
@@ -392,7 +344,7 @@ fn joined(directors: &[MissingInterface]) -> String {
     if more == 0 { shown.join("; ") } else { format!("{}; and {more} more", shown.join("; ")) }
 }
 
-/// The names in one line; of many the first, and how many more there are.
+/// Joins names with commas, abbreviating a long list to `… and N more`.
 pub fn listed<T: ToString>(names: &[T]) -> String {
     let shown: Vec<String> = names.iter().take(NAMED).map(ToString::to_string).collect();
     let more = names.len() - shown.len();

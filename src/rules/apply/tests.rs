@@ -1,4 +1,4 @@
-//! Every change and every refusal, and what holds after any sequence of changes.
+//! Tests of each command and refusal, and invariants over arbitrary command sequences.
 
 use super::*;
 use crate::{
@@ -30,7 +30,7 @@ fn left(node: &str) -> Command {
     Command::NodeLeft(name(node))
 }
 
-/// The same node again, with the log that it had.
+/// The same join, by a node that kept its Raft log.
 fn keeping_its_number(change: Command) -> Command {
     match change {
         Command::NodeJoined(joining) => Command::NodeJoined(Joining { keeps_id: true, ..joining }),
@@ -41,11 +41,11 @@ fn keeping_its_number(change: Command) -> Command {
 fn is_refused(state: &mut ClusterState, change: &Command, why: &CommandRefusal) {
     let before = state.clone();
     assert_eq!(state.apply(change).as_ref(), Err(why));
-    assert_eq!(*state, before, "a refused change changed something");
+    assert_eq!(*state, before, "a refused command changed the state");
 }
 
 #[test]
-fn a_cluster_is_initialised_once() {
+fn cluster_is_initialised_once() {
     let mut state = ClusterState::default();
     assert_eq!(state.apply(&init("one", TimingProfile::Wan)), Ok(None));
     assert_eq!((state.cluster_id.as_str(), state.timing, state.revision), ("one", TimingProfile::Wan, 0));
@@ -54,31 +54,31 @@ fn a_cluster_is_initialised_once() {
 }
 
 #[test]
-fn new_rules_are_a_new_revision_and_the_same_rules_are_not() {
+fn only_changed_rules_bump_the_revision() {
     let mut state = cluster();
     assert_eq!((state.revision, &*state.rules), (1, &web()));
     assert_eq!(state.apply(&replace(None, web())), Ok(None));
     assert_eq!(state.revision, 1);
     assert_eq!(state.apply(&replace(Some(1), RuleSet::default())), Ok(None));
     assert_eq!((state.revision, &*state.rules), (2, &RuleSet::default()));
-    // The way back is a change too: a revision names one moment, not one content.
+    // Reverting is a change too: a revision identifies a point in time, not content.
     assert_eq!(state.apply(&replace(None, web())), Ok(None));
     assert_eq!(state.revision, 3);
 }
 
 #[test]
-fn rules_made_for_another_revision_are_refused() {
+fn stale_base_revision_is_refused() {
     let mut state = cluster();
     for base in [0, 2, u64::MAX] {
         is_refused(&mut state, &replace(Some(base), RuleSet::default()), &CommandRefusal::Stale { base, current: 1 });
     }
-    // Who looked at something else is told so, even where it comes to the same.
+    // A stale base is refused even if the result would be the same.
     is_refused(&mut state, &replace(Some(0), web()), &CommandRefusal::Stale { base: 0, current: 1 });
     assert_eq!(state.apply(&replace(Some(1), RuleSet::default())), Ok(None));
 }
 
 #[test]
-fn a_vip_is_no_nodes_address() {
+fn vip_cannot_be_a_node_address() {
     let mut state = cluster();
     let mut rules = web();
     rules.vips.insert(name("back"), vip("back", 101));
@@ -86,7 +86,7 @@ fn a_vip_is_no_nodes_address() {
     is_refused(&mut state, &replace(None, rules.clone()), &CommandRefusal::VipIsNode { address: host(22), node: name("r2") });
     state.apply(&left("r2")).unwrap();
     assert_eq!(state.apply(&replace(None, rules)), Ok(None));
-    // Nor the other way round; another port is no other address.
+    // The reverse is refused too, on any port.
     is_refused(
         &mut state,
         &joined("r2", 22, Role::RealServer),
@@ -99,32 +99,32 @@ fn a_vip_is_no_nodes_address() {
 }
 
 #[test]
-fn two_nodes_never_have_one_address() {
+fn node_addresses_are_unique() {
     let mut state = cluster();
     let taken = CommandRefusal::AddressTaken { addr: "192.0.2.12:7420".to_owned(), owner: name("d2") };
     is_refused(&mut state, &joined("d3", 12, Role::Director), &taken);
     is_refused(&mut state, &keeping_its_number(joined("d1", 12, Role::Director)), &taken);
     state.apply(&left("d2")).unwrap();
     assert_eq!(state.apply(&joined("d3", 12, Role::Director)), Ok(Some(NodeId(5))));
-    // A node that comes back is not in its own way.
+    // A rejoining node does not conflict with itself.
     assert_eq!(state.apply(&joined("d3", 12, Role::Director)), Ok(Some(NodeId(6))));
 }
 
 #[test]
-fn a_number_is_never_given_twice() {
+fn node_ids_are_never_reused() {
     let mut state = cluster();
     assert_eq!(state.apply(&left("r2")), Ok(Some(NodeId(4))));
     assert_eq!(state.apply(&joined("r3", 23, Role::RealServer)), Ok(Some(NodeId(5))));
-    // Back with an empty disk.
+    // Rejoins with an empty disk.
     assert_eq!(state.apply(&joined("r3", 23, Role::RealServer)), Ok(Some(NodeId(6))));
     assert_eq!(state.node_by_id(NodeId(5)), None);
-    // It left: the number that it had a log of is not its own any more.
+    // After leaving, it cannot keep its old ID.
     state.apply(&left("r3")).unwrap();
     assert_eq!(state.apply(&keeping_its_number(joined("r3", 23, Role::RealServer))), Ok(Some(NodeId(7))));
 }
 
 #[test]
-fn a_node_that_kept_its_log_keeps_its_number_with_other_roles_and_address() {
+fn rejoin_with_log_keeps_the_node_id() {
     let mut state = cluster();
     assert_eq!(state.apply(&keeping_its_number(joined("r1", 31, Role::Witness))), Ok(Some(NodeId(3))));
     let expected = NodeRecord {
@@ -150,7 +150,7 @@ fn only_a_member_can_leave() {
 }
 
 #[test]
-fn a_verdict_is_kept_with_its_reason_and_the_last_one_counts() {
+fn last_verdict_wins_with_its_reason() {
     let mut state = cluster();
     let (up, down) = (Verdict::Up, Verdict::Down);
     let changes = vec![
@@ -163,11 +163,11 @@ fn a_verdict_is_kept_with_its_reason_and_the_last_one_counts() {
     assert_eq!(state.verdicts[&target("http", "r2")], (up, "two".to_owned().into()));
     state.apply(&Command::Verdicts(vec![verdict_change("http", "r2", down, "four")])).unwrap();
     assert_eq!(state.verdicts[&target("http", "r2")], (down, "four".to_owned().into()));
-    assert_eq!(state.revision, 1, "a verdict is no change of the rules");
+    assert_eq!(state.revision, 1, "verdicts do not bump the revision");
 }
 
 #[test]
-fn verdicts_on_what_is_not_in_the_rules_are_ignored() {
+fn verdicts_on_unknown_servers_are_ignored() {
     let mut state = cluster();
     let up = Verdict::Up;
     let changes = vec![
@@ -179,7 +179,7 @@ fn verdicts_on_what_is_not_in_the_rules_are_ignored() {
     assert_eq!(state.verdicts.keys().collect::<Vec<_>>(), [&target("http", "r1")]);
 }
 
-/// The targets that still have the verdicts of r1 and r2 when `edit` was applied.
+/// The targets among r1 and r2 that keep their verdict after `edit`.
 fn judged_after(edit: impl FnOnce(&mut RuleSet)) -> Vec<String> {
     let mut state = cluster();
     let changes = ["r1", "r2"].map(|server| verdict_change("http", server, Verdict::Down, "votes"));
@@ -192,7 +192,7 @@ fn judged_after(edit: impl FnOnce(&mut RuleSet)) -> Vec<String> {
 }
 
 #[test]
-fn a_verdict_stays_while_it_speaks_of_the_same_server() {
+fn verdict_survives_unrelated_edits() {
     type Edit = fn(&mut RuleSet);
     let edits: [Edit; 8] = [
         |_| {},
@@ -200,7 +200,7 @@ fn a_verdict_stays_while_it_speaks_of_the_same_server() {
         |rules| server_of(rules, "r1").agentless = true,
         |rules| service(rules).scheduler = crate::model::Scheduler::Rr,
         |rules| service(rules).check.as_mut().unwrap().fall = 9,
-        // Another question: the next votes answer it, until then nobody is taken out.
+        // A different check keeps the verdict until the next votes arrive.
         |rules| service(rules).check = Some(check(http("/up"))),
         |rules| {
             service(rules).servers.insert(name("r3"), server(3));
@@ -215,7 +215,7 @@ fn a_verdict_stays_while_it_speaks_of_the_same_server() {
 }
 
 #[test]
-fn a_server_that_became_another_one_is_judged_afresh() {
+fn moved_or_renamed_server_loses_its_verdict() {
     assert_eq!(judged_after(|rules| server_of(rules, "r1").address = host(29)), ["http/r2"]);
     assert_eq!(judged_after(|rules| server_of(rules, "r1").port = Some(81)), ["http/r2"]);
     assert_eq!(judged_after(|rules| drop(service(rules).servers.remove(&name("r1")))), ["http/r2"]);
@@ -231,20 +231,20 @@ fn a_server_that_became_another_one_is_judged_afresh() {
 }
 
 #[test]
-fn a_check_that_comes_back_finds_no_old_verdict() {
+fn restored_check_starts_without_verdicts() {
     let mut state = cluster();
     state.apply(&Command::Verdicts(vec![verdict_change("http", "r1", Verdict::Down, "votes")])).unwrap();
     let mut unchecked = web();
     service(&mut unchecked).check = None;
     state.apply(&replace(None, unchecked)).unwrap();
-    // Proposed before the check went, committed after.
+    // Proposed before the check was removed, committed after.
     state.apply(&Command::Verdicts(vec![verdict_change("http", "r2", Verdict::Down, "late votes")])).unwrap();
     state.apply(&replace(None, web())).unwrap();
     assert!(state.verdicts.is_empty(), "{:?}", state.verdicts);
 }
 
 #[test]
-fn a_refused_apply_keeps_the_verdicts() {
+fn refused_apply_keeps_the_verdicts() {
     let mut state = cluster();
     state.apply(&Command::Verdicts(vec![verdict_change("http", "r1", Verdict::Up, "votes")])).unwrap();
     is_refused(&mut state, &replace(Some(7), RuleSet::default()), &CommandRefusal::Stale { base: 7, current: 1 });
@@ -253,7 +253,7 @@ fn a_refused_apply_keeps_the_verdicts() {
     is_refused(&mut state, &replace(None, on_a_node), &CommandRefusal::VipIsNode { address: host(11), node: name("d1") });
 }
 
-/// Members are at `host(1)` to `host(5)`: some of these may be VIPs of [`some_rules`].
+/// Members are at `host(1)` to `host(5)`, which overlaps the VIPs of `arb_rules`.
 fn some_change() -> impl Strategy<Value = Command> {
     let node = || (1_u8..5).prop_map(|n| format!("n{n}"));
     let verdict = || prop::bool::ANY.prop_map(|up| if up { Verdict::Up } else { Verdict::Down });
@@ -290,9 +290,10 @@ fn some_changes() -> impl Strategy<Value = Vec<Command>> {
     prop::collection::vec(some_change(), 0..24)
 }
 
-/// The state as it comes out of a snapshot.
+/// Round-trips the state as a snapshot would.
 fn restored(state: &ClusterState) -> ClusterState {
-    // Field by field, since JSON has no such keys and bincode needs `link` for fields that a level added.
+    // Field by field: JSON cannot have such map keys, and plain bincode cannot handle fields added
+    // by later levels.
     fn again<T: Serialize + serde::de::DeserializeOwned>(value: &T) -> T {
         let bytes = bincode::serde::encode_to_vec(value, bincode::config::standard()).unwrap();
         bincode::serde::decode_from_slice(&bytes, bincode::config::standard()).unwrap().0
@@ -305,7 +306,7 @@ fn restored(state: &ClusterState) -> ClusterState {
 
 proptest! {
     #[test]
-    fn every_copy_goes_the_same_way(changes in some_changes(), cut in 0_usize..24) {
+    fn apply_is_deterministic_across_snapshots(changes in some_changes(), cut in 0_usize..24) {
         let (mut one, mut other) = (ClusterState::default(), ClusterState::default());
         for (at, change) in changes.iter().enumerate() {
             if at == cut {
@@ -317,7 +318,7 @@ proptest! {
     }
 
     #[test]
-    fn a_refused_change_leaves_the_state_as_it_was(changes in some_changes()) {
+    fn refused_command_leaves_state_unchanged(changes in some_changes()) {
         let mut state = ClusterState::default();
         for change in &changes {
             let before = state.clone();
@@ -328,7 +329,7 @@ proptest! {
     }
 
     #[test]
-    fn the_revision_grows_by_one_exactly_when_the_rules_change(changes in some_changes()) {
+    fn revision_counts_rule_changes(changes in some_changes()) {
         let mut state = ClusterState::default();
         for change in &changes {
             let before = state.clone();
@@ -338,7 +339,7 @@ proptest! {
     }
 
     #[test]
-    fn numbers_belong_to_one_node_for_ever(changes in some_changes()) {
+    fn node_id_never_changes_owner(changes in some_changes()) {
         let mut state = ClusterState::default();
         let mut given: std::collections::BTreeMap<NodeId, NodeName> = std::collections::BTreeMap::new();
         for change in &changes {
@@ -352,7 +353,7 @@ proptest! {
     }
 
     #[test]
-    fn no_state_has_a_shared_address_or_a_verdict_on_nothing(changes in some_changes()) {
+    fn no_duplicate_addresses_or_orphan_verdicts(changes in some_changes()) {
         let mut state = ClusterState::default();
         for change in &changes {
             let _ = state.apply(change);
@@ -366,7 +367,7 @@ proptest! {
     }
 
     #[test]
-    fn members_always_have_a_director_once_they_had_one_and_are_never_barred(changes in some_changes()) {
+    fn members_keep_a_director_and_are_not_barred(changes in some_changes()) {
         let directs = |state: &ClusterState| state.nodes.values().any(|node| node.roles.has(Role::Director));
         let mut state = ClusterState::default();
         for change in &changes {
@@ -378,7 +379,7 @@ proptest! {
     }
 
     #[test]
-    fn whoever_knows_the_gossip_key_and_is_no_member_any_more_makes_it_stale(changes in some_changes()) {
+    fn departure_marks_the_gossip_key_stale(changes in some_changes()) {
         let keys = |state: &ClusterState| state.nodes.values().map(|node| node.key).collect::<BTreeSet<_>>();
         let mut state = ClusterState::default();
         for change in &changes {

@@ -1,4 +1,4 @@
-//! What a plan says: every property that can change, and nothing when nothing changes.
+//! Tests that a plan shows every changeable property, and nothing else.
 
 use super::*;
 use crate::{
@@ -11,7 +11,7 @@ use crate::{
 use proptest::prelude::*;
 use std::time::Duration;
 
-/// The plan that leads from [`web`] to what `edit` makes of it, as it is shown.
+/// The rendered plan from [`web`] to its edited copy.
 fn plan(edit: impl FnOnce(&mut RuleSet)) -> Vec<String> {
     let mut rules = web();
     edit(&mut rules);
@@ -25,7 +25,7 @@ fn persistence(ipv4_prefix: u8) -> Persistence {
 const CHECK: &str = "check tcp every 1s, timeout 500ms, fall 2, rise 2";
 
 #[test]
-fn everything_is_added_to_nothing_and_removed_from_it() {
+fn additions_and_removals_list_everything() {
     let lines = |old: &RuleSet, new: &RuleSet| diff(old, new).iter().map(ToString::to_string).collect::<Vec<_>>();
     let none = RuleSet::default();
     assert_eq!(
@@ -42,7 +42,7 @@ fn everything_is_added_to_nothing_and_removed_from_it() {
 }
 
 #[test]
-fn a_server_comes_goes_and_changes_in_one_line_each() {
+fn each_server_change_is_one_line() {
     let lines = plan(|rules| {
         service(rules).servers.insert(name("r3"), server(3));
         service(rules).servers.remove(&name("r2"));
@@ -60,7 +60,7 @@ fn a_server_comes_goes_and_changes_in_one_line_each() {
 }
 
 #[test]
-fn another_key_of_vrrp_is_told_and_not_shown() {
+fn vrrp_key_change_shows_only_digests() {
     let signed_by = |byte: u8| {
         let keys = [(1, VrrpKey::new(vec![byte; 32]).unwrap())].into();
         let hmac = VrrpHmac { keys, active_key: 1, mode: VrrpHmacMode::Enforce, time_window: Some(Duration::from_secs(5)) };
@@ -76,7 +76,7 @@ fn another_key_of_vrrp_is_told_and_not_shown() {
 }
 
 #[test]
-fn a_check_that_goes_is_told() {
+fn removed_check_is_shown() {
     let before = format!("tcp port 80 on vip front, wlc, {CHECK}");
     assert_eq!(
         plan(|rules| service(rules).check = None),
@@ -85,7 +85,7 @@ fn a_check_that_goes_is_told() {
 }
 
 #[test]
-fn every_property_that_can_change_is_told_in_one_line() {
+fn every_property_change_is_one_line() {
     type Edit = fn(&mut RuleSet);
     fn check(rules: &mut RuleSet) -> &mut Check {
         service(rules).check.as_mut().unwrap()
@@ -163,7 +163,7 @@ fn every_property_that_can_change_is_told_in_one_line() {
 }
 
 #[test]
-fn two_checks_that_ask_differently_are_told_apart() {
+fn different_checks_differ() {
     let asks = |path: &str, host: Option<&str>, ranges: &[(u16, u16)]| {
         let status = ranges.iter().map(|(first, last)| StatusRange { first: *first, last: *last }).collect();
         CheckKind::Http(HttpRequest { host: host.map(str::to_owned), status, ..HttpRequest::get(path) }.into())
@@ -198,7 +198,7 @@ fn two_checks_that_ask_differently_are_told_apart() {
 }
 
 #[test]
-fn vips_come_first_then_services_then_servers() {
+fn plan_lists_vips_then_services_then_servers() {
     let lines = plan(|rules| {
         rules.rebalance.after = Some(Duration::from_secs(300));
         server_of(rules, "r1").weight = Weight(2);
@@ -209,7 +209,7 @@ fn vips_come_first_then_services_then_servers() {
     assert_eq!(whats, ["+ vip back", "~ service http", "~ server http/r1", "+ placement rebalance"]);
 }
 
-/// The same line on the way back; an addition's details are not told when it is taken back.
+/// The line as the reverse plan would have it. Removals carry no details.
 fn mirrored(line: &Difference) -> (String, Option<(String, String)>, i8) {
     match line {
         Difference::Add { what, .. } => (what.clone(), None, -1),
@@ -225,13 +225,13 @@ fn straight(line: &Difference) -> (String, Option<(String, String)>, i8) {
 
 proptest! {
     #[test]
-    fn a_plan_is_empty_exactly_when_nothing_changes(old in some_rules(), new in some_rules()) {
+    fn plan_is_empty_only_for_equal_rules(old in some_rules(), new in some_rules()) {
         prop_assert_eq!(diff(&old, &new).is_empty(), old == new);
         prop_assert_eq!(diff(&old, &old), []);
     }
 
     #[test]
-    fn the_way_back_is_the_mirror(old in some_rules(), new in some_rules()) {
+    fn reverse_plan_is_the_mirror_image(old in some_rules(), new in some_rules()) {
         let sorted = |mut lines: Vec<_>| { lines.sort(); lines };
         let there = sorted(diff(&old, &new).iter().map(mirrored).collect());
         let back = sorted(diff(&new, &old).iter().map(straight).collect());

@@ -1,4 +1,4 @@
-//! What commands tell once they are applied, and what they do not.
+//! Tests of the events that commands produce.
 
 use super::*;
 use crate::{
@@ -9,7 +9,7 @@ use crate::{
     },
 };
 
-/// Applies a command given on d1, and gives kind, subject and text of its events.
+/// Applies a command issued on d1 and returns the kind, subject and text of its events.
 fn told(state: &mut ClusterState, command: &Command) -> Vec<(EventKind, String, String)> {
     let before = Before::of(state, command);
     state.apply(command).unwrap();
@@ -24,7 +24,7 @@ fn one(kind: EventKind, subject: &str, text: &str) -> Vec<(EventKind, String, St
 }
 
 #[test]
-fn a_verdict_is_told_when_it_turns_and_a_server_that_is_up_at_first_is_no_news() {
+fn only_verdict_changes_produce_events() {
     let mut state = cluster();
     let verdict = |to, why| Command::Verdicts(vec![verdict_change("http", "r1", to, why)]);
     assert_eq!(told(&mut state, &verdict(Verdict::Up, "all")), []);
@@ -37,7 +37,7 @@ fn a_verdict_is_told_when_it_turns_and_a_server_that_is_up_at_first_is_no_news()
 }
 
 #[test]
-fn of_many_servers_at_once_some_are_named_and_the_others_counted() {
+fn mass_failure_is_summarised() {
     let mut state = cluster();
     let mut rules = web();
     let like = server_of(&mut rules, "r1").clone();
@@ -54,7 +54,7 @@ fn of_many_servers_at_once_some_are_named_and_the_others_counted() {
 }
 
 #[test]
-fn rules_are_told_with_their_revision_and_what_changes_of_them() {
+fn config_change_reports_revision_and_summary() {
     let mut state = cluster();
     let mut rules = web();
     server_of(&mut rules, "r1").weight = Weight(9);
@@ -65,7 +65,7 @@ fn rules_are_told_with_their_revision_and_what_changes_of_them() {
 }
 
 #[test]
-fn maintenance_is_told_once_in_the_words_of_the_administrator() {
+fn repeated_drain_produces_one_event() {
     let mut state = cluster();
     let drain = Command::Maintenance { of: "r1".parse().unwrap(), change: MaintenanceChange::Drain, at_unix_s: 1 };
     let event = one(EventKind::ServerMaintained, "r1", "drained by an administrator on d1");
@@ -74,28 +74,28 @@ fn maintenance_is_told_once_in_the_words_of_the_administrator() {
 }
 
 #[test]
-fn a_node_that_is_emptied_is_told_once_and_so_is_its_return() {
+fn node_maintenance_produces_one_event_each_way() {
     let mut state = cluster();
     let change = |on| Command::NodeMaintenance { name: name("d2"), on, force: false, at_unix_s: 1 };
-    let on = "is in maintenance: it holds no VIPs and gets no new connections, as an administrator on d1 wants";
+    let on = "entered maintenance: it holds no VIPs and gets no new connections (requested on d1)";
     assert_eq!(told(&mut state, &change(true)), one(EventKind::NodeMaintained, "d2", on));
     assert_eq!(told(&mut state, &change(true)), []);
-    let off = "is back in service, as an administrator on d1 wants";
+    let off = "is back in service (requested on d1)";
     assert_eq!(told(&mut state, &change(false)), one(EventKind::NodeMaintained, "d2", off));
 }
 
 #[test]
-fn members_that_come_change_and_go_are_told() {
+fn membership_changes_produce_events() {
     let mut state = cluster();
     let event = one(EventKind::NodeJoined, "r3", "has joined, as real-server at 192.0.2.23:7420");
     assert_eq!(told(&mut state, &joined("r3", 23, Role::RealServer)), event);
     let again = one(EventKind::NodeJoined, "r3", "has joined again, with an empty disk, as real-server at 192.0.2.23:7420");
     assert_eq!(told(&mut state, &joined("r3", 23, Role::RealServer)), again);
     let moved = Command::NodeJoined(Joining { keeps_id: true, ..joining("r3", 24, Role::RealServer) });
-    let event = one(EventKind::NodeChanged, "r3", "is at 192.0.2.24:7420 now, not 192.0.2.23:7420");
+    let event = one(EventKind::NodeChanged, "r3", "is now at 192.0.2.24:7420 (was 192.0.2.23:7420)");
     assert_eq!(told(&mut state, &moved), event);
     let roles = Command::NodeRoles { name: name("r3"), roles: crate::model::Roles::new([Role::Director]).unwrap() };
-    let event = one(EventKind::NodeChanged, "r3", "is director now, not real-server");
+    let event = one(EventKind::NodeChanged, "r3", "is now director (was real-server)");
     assert_eq!(told(&mut state, &roles), event);
     let event = one(EventKind::NodeRemoved, "r3", "was removed by an administrator on d1");
     assert_eq!(told(&mut state, &Command::NodeRemoved(name("r3"))), event);

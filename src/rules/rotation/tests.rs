@@ -1,4 +1,4 @@
-//! Rotations step by step, and a cluster whose members follow and report late.
+//! Rotation steps, and a model cluster whose members apply and report late.
 
 use super::*;
 use crate::{
@@ -15,7 +15,8 @@ const NEW: Fingerprint = Fingerprint([2; 32]);
 const K1: KeyId = KeyId(1);
 const K2: KeyId = KeyId(2);
 
-/// Members in few words: `a k1,k2 ca1,ca2 by1`: name, keys, trusted CAs, issuer (`by-` for somebody else's).
+/// Parses lines such as `a k1,k2 ca1,ca2 by1`: name, keys, trusted CAs and issuer (`by-` for an
+/// external CA).
 fn members(lines: &[&str]) -> BTreeMap<NodeName, KeyInventory> {
     let ca = |n: &str| Fingerprint([n.parse().unwrap(); 32]);
     let held = |line: &&str| {
@@ -26,7 +27,7 @@ fn members(lines: &[&str]) -> BTreeMap<NodeName, KeyInventory> {
                 keys: keys.split(',').map(|key| KeyId(key.strip_prefix('k').unwrap().parse().unwrap())).collect(),
                 authorities: authorities.split(',').map(|word| ca(word.strip_prefix("ca").unwrap())).collect(),
                 issuer: issuer.strip_prefix("by").filter(|n| *n != "-").map(ca),
-                // Enough for a rotation to go on; see the test of a key that nobody has.
+                // One signer is enough for a rotation to proceed.
                 signs: if words[0] == "a" { [OLD, NEW].into() } else { BTreeSet::new() },
             },
             other => panic!("{other:?}"),
@@ -57,23 +58,23 @@ fn ca_added() -> SecurityChange {
 }
 
 #[test]
-fn a_cluster_that_rotates_nothing_is_left_alone() {
+fn idle_cluster_needs_no_step() {
     assert_eq!(wants(&after(&[]), &["a k1 ca1 by1", "b k1 ca1 by1"], 1_000_000, true), None);
     assert_eq!(wants(&Security::default(), &["a"], 1_000_000, true), None);
 }
 
 #[test]
-fn a_key_is_used_when_all_that_are_heard_have_it() {
+fn key_is_promoted_once_live_members_have_it() {
     let added = after(&[key_added()]);
     assert_eq!(wants(&added, &["a k1,k2 ca1 by1", "b k1 ca1 by1"], 100, true), None);
-    assert_eq!(wants(&added, &["a k1 ca1 by1", "b k1,k2 ca1 by1"], 100, true), None, "nor before the leader itself");
-    assert_eq!(wants(&added, &["a k1,k2 ca1 by1", "b"], 100, true), None, "b has not said anything yet");
-    assert_eq!(wants(&added, &["b k1,k2 ca1 by1"], 100, true), None, "this leader does not hear itself");
+    assert_eq!(wants(&added, &["a k1 ca1 by1", "the leader lacks the key"], 100, true), None, "nor before the leader itself");
+    assert_eq!(wants(&added, &["a k1,k2 ca1 by1", "b"], 100, true), None, "b has not reported yet");
+    assert_eq!(wants(&added, &["b k1,k2 ca1 by1"], 100, true), None, "the leader is not among the live members");
     assert_eq!(wants(&added, &["a k1,k2 ca1 by1", "b k1,k2 ca1 by1"], 0, true), Some(Wanted::PromoteKey(K2)));
 }
 
 #[test]
-fn the_former_key_goes_a_minute_later() {
+fn old_key_is_dropped_after_a_minute() {
     let promoted = after(&[key_added(), SecurityChange::KeyPromoted(K2)]);
     let both = ["a k1,k2 ca1 by1", "b k1,k2 ca1 by1"];
     assert_eq!(wants(&promoted, &both, 59, true), None);
@@ -82,13 +83,13 @@ fn the_former_key_goes_a_minute_later() {
 }
 
 #[test]
-fn who_left_is_followed_by_a_new_key_that_it_does_not_get() {
+fn departure_triggers_a_key_the_leaver_cannot_get() {
     let mut stale = after(&[]);
     stale.keyring.stale = true;
     let live = ["a k1 ca1 by1"];
     assert_eq!(wants(&stale, &live, 0, false), None, "it still follows the log");
     assert_eq!(wants(&stale, &live, 0, true), Some(Wanted::AddKey));
-    // Another leaves while the new key goes round: that one is brought to its end, then comes a third.
+    // A second departure during a rotation: it completes, then another starts.
     let mut again = after(&[key_added()]);
     again.keyring.stale = true;
     assert_eq!(wants(&again, &["a k1 ca1 by1"], 0, true), None);
@@ -98,7 +99,7 @@ fn who_left_is_followed_by_a_new_key_that_it_does_not_get() {
 }
 
 #[test]
-fn a_full_ring_makes_room_before_it_takes_another_key() {
+fn full_keyring_drops_before_adding() {
     let mut full = after(&[]);
     for id in 2..=4 {
         full.apply(&SecurityChange::KeyAdded { key: Secret::new([id; 32]), departures: None }).unwrap();
@@ -111,7 +112,7 @@ fn a_full_ring_makes_room_before_it_takes_another_key() {
 }
 
 #[test]
-fn a_ca_issues_when_all_trust_it_and_the_former_goes_when_nobody_needs_it() {
+fn ca_is_promoted_then_old_one_dropped() {
     let added = after(&[ca_added()]);
     assert_eq!(wants(&added, &["a k1 ca1,ca2 by1", "b k1 ca1 by1"], 100, true), None);
     assert_eq!(wants(&added, &["a k1 ca1,ca2 by1", "b k1 ca1,ca2 by1"], 0, true), Some(Wanted::PromoteAuthority(NEW)));
@@ -121,12 +122,12 @@ fn a_ca_issues_when_all_trust_it_and_the_former_goes_when_nobody_needs_it() {
     assert_eq!(wants(&promoted, &renewed, 59, true), None);
     assert_eq!(wants(&promoted, &renewed, 60, true), Some(Wanted::DropAuthority(OLD)));
     let elsewhere = ["a k1 ca1,ca2 by2", "b k1 ca1,ca2 by-"];
-    assert_eq!(wants(&promoted, &elsewhere, 60, true), Some(Wanted::DropAuthority(OLD)), "b's own ca is nobody's concern");
-    assert_eq!(wants(&promoted, &["a k1 ca1,ca2 by2", "b"], 60, true), None, "b has not said anything yet");
+    assert_eq!(wants(&promoted, &elsewhere, 60, true), Some(Wanted::DropAuthority(OLD)), "b's external CA is irrelevant");
+    assert_eq!(wants(&promoted, &["a k1 ca1,ca2 by2", "b"], 60, true), None, "b has not reported yet");
 }
 
 #[test]
-fn each_stage_waits_for_those_that_lack_what_comes_next() {
+fn each_stage_lists_pending_members() {
     let live = members(&["a k1,k2 ca1,ca2 by2", "b k1 ca1,ca2 by1", "c k1,k2 ca1 by1"]);
     let waits = |changes: &[SecurityChange]| {
         let stage = RotationStage::of(&after(changes))?;
@@ -142,7 +143,7 @@ fn each_stage_waits_for_those_that_lack_what_comes_next() {
 }
 
 #[test]
-fn a_ca_whose_key_no_live_member_has_never_issues() {
+fn ca_without_live_signer_is_not_promoted() {
     let added = after(&[ca_added()]);
     let mut live = members(&["a k1 ca1,ca2 by1", "b k1 ca1,ca2 by1"]);
     let decide = |live: &BTreeMap<NodeName, KeyInventory>| {
@@ -150,24 +151,24 @@ fn a_ca_whose_key_no_live_member_has_never_issues() {
         next(&RotationInput { security: &added, me: &name("a"), live, key_age: age, authority_age: age, leavers_are_out: true })
     };
     live.get_mut(&name("a")).unwrap().signs = [OLD].into();
-    assert_eq!(decide(&live), None, "it could sign for nobody");
+    assert_eq!(decide(&live), None, "no live member has its key");
     live.get_mut(&name("b")).unwrap().signs = [NEW].into();
     assert_eq!(
         decide(&live),
         Some(Wanted::PromoteAuthority(NEW)),
-        "one director is enough, and the lost key of the old one is not missed"
+        "one signer is enough, and the old CA's key is not needed"
     );
 }
 
-/// One member of a cluster in which everything arrives late.
+/// A member of the model cluster.
 #[derive(Clone, Debug, Default)]
 struct Member {
-    /// How many states of the history it has applied.
+    /// Index of the last state that it applied.
     applied: usize,
-    /// What of that it has said, and was heard.
+    /// Index of the last state that it reported.
     said: usize,
     silent: bool,
-    /// It has its certificate from the CA that issued at that point of the history.
+    /// Index of the state whose issuing CA signed its certificate.
     certified: usize,
 }
 
@@ -178,7 +179,8 @@ enum Event {
     Certify(usize),
     Silence(usize),
     Return(usize),
-    /// So many seconds; a live member never lags longer than [`DROP_AFTER`], or gossip would not call it live.
+    /// Seconds. A live member never lags by more than [`DROP_AFTER`], or gossip would declare it
+    /// dead.
     Wait(u64),
     RotateKey,
     RotateAuthority,
@@ -201,7 +203,7 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-/// The leader is the member 0 and applies at once.
+/// Member 0 is the leader and applies immediately.
 struct Cluster {
     history: Vec<(u64, Security)>,
     members: Vec<Member>,
@@ -252,11 +254,11 @@ impl Cluster {
             Event::Say(n) if !self.members[*n].silent => self.members[*n].said = self.members[*n].applied,
             Event::Certify(n) if !self.members[*n].silent => self.members[*n].certified = self.members[*n].applied,
             Event::Silence(n) => self.members[*n].silent = *n != 0,
-            // Raft tells it what it missed before gossip calls it live again; its old word stands until it speaks.
+            // Raft catches it up before gossip declares it live again.
             Event::Return(n) if self.members[*n].silent => {
                 let certified = self.members[*n].certified;
                 self.members[*n] = Member { applied: newest, silent: false, certified, ..self.members[*n] };
-                // Its certificate may be of a CA that is gone: it gets another before it can speak with anybody.
+                // If its certificate's CA has been dropped, it must renew before it can connect.
                 if !self.agreed().authorities.trusted.contains_key(&self.issuer(certified)) {
                     self.members[*n].certified = newest;
                 }
@@ -285,7 +287,7 @@ impl Cluster {
         }
     }
 
-    /// Nobody who is heard lags longer than 50 s behind.
+    /// No live member lags by more than 50 s.
     fn catch_up(&mut self) {
         let due = self.history.iter().rposition(|(at, _)| at + 50 <= self.now).unwrap_or(0);
         for member in self.members.iter_mut().filter(|member| !member.silent) {
@@ -331,12 +333,12 @@ impl Cluster {
             Wanted::DropAuthority(ca) => SecurityChange::AuthorityDropped(ca),
         };
         let mut security = self.agreed().clone();
-        security.apply(&change).expect("what is wanted is allowed");
+        security.apply(&change).expect("the chosen step is valid");
         self.commit(security);
         Some(wanted)
     }
 
-    /// Every two that are heard understand each other, each by what it has applied: the sender seals with its primary key and shows its certificate.
+    /// Checks that every live member accepts every other's primary key and certificate.
     fn understand(&self) -> Result<(), String> {
         let live: Vec<&Member> = self.members.iter().filter(|member| !member.silent).collect();
         for (sender, receiver) in live.iter().flat_map(|sender| live.iter().map(move |receiver| (sender, receiver))) {
@@ -356,7 +358,7 @@ impl Cluster {
 
 proptest! {
     #[test]
-    fn no_step_leaves_a_live_member_behind_and_every_rotation_ends(events in proptest::collection::vec(event(), 0..60)) {
+    fn rotation_never_strands_a_member_and_terminates(events in proptest::collection::vec(event(), 0..60)) {
         let mut cluster = Cluster::new();
         for event in &events {
             cluster.happens(event);
@@ -365,7 +367,7 @@ proptest! {
                 prop_assert_eq!(cluster.understand(), Ok(()), "{:?}", cluster.history.last());
             }
         }
-        // When everybody is there and follows, it comes to an end with one key and one CA.
+        // Once all members are back, the rotation ends with one key and one CA.
         cluster.leaver_follows = false;
         for _ in 0..60 {
             for n in 0..3 {

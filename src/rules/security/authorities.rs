@@ -1,26 +1,25 @@
-//! The cluster's own CAs: which one signs, which ones are trusted.
+//! The cluster's built-in CAs: the issuing one and all trusted ones.
 
 use super::SecurityRefusal;
 use crate::model::Fingerprint;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Most CAs that are trusted at a time.
+/// Maximum number of CAs trusted at once.
 pub const MAX_AUTHORITIES: usize = 4;
 
-/// The cluster's own CAs.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Authorities {
-    /// The one that signs new certificates.
+    /// Signs new certificates.
     pub issuing: Option<Fingerprint>,
-    /// The CA that signs next, once all members trust it; `Some` while a rotation is under way.
+    /// Takes over once all members trust it. Set during a rotation.
     pub upcoming: Option<Fingerprint>,
-    /// The certificates (DER) of all CAs that are trusted.
+    /// The DER certificates of all trusted CAs.
     pub trusted: BTreeMap<Fingerprint, Vec<u8>>,
 }
 
 impl Authorities {
-    /// Checks that a CA is trusted: a token or identity of another CA would be of no use.
+    /// Checks that a CA is trusted, since a token or identity from any other would be useless.
     pub(super) fn check(&self, fingerprint: Fingerprint) -> Result<(), SecurityRefusal> {
         if self.issuing.is_none() {
             return Err(SecurityRefusal::NotOurs);
@@ -33,7 +32,7 @@ impl Authorities {
             return Err(SecurityRefusal::NotOurs);
         }
         if self.trusted.contains_key(&fingerprint) {
-            // A proposer that was not told the result proposes the same CA again.
+            // A retry by a proposer that missed the result.
             return Ok(());
         }
         if self.upcoming.is_some() || self.trusted.len() >= MAX_AUTHORITIES {

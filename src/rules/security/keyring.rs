@@ -1,30 +1,30 @@
-//! The gossip keyring: which keys are accepted, which one is in use, and whether a new one is needed.
+//! The gossip keyring: the accepted keys, the primary key, and whether a rotation is due.
 
 use super::SecurityRefusal;
 use crate::model::{KeyId, Secret};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Most gossip keys that are accepted at a time.
+/// Maximum number of gossip keys accepted at once.
 pub const MAX_KEYS: usize = 4;
 
-/// The keys that datagrams are sealed with.
+/// The keys that encrypt and authenticate datagrams.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct KeyRing {
-    /// The key in use: datagrams are sealed with it.
+    /// The key for outgoing datagrams.
     pub primary: Option<KeyId>,
-    /// All keys that are accepted.
+    /// All accepted keys.
     pub keys: BTreeMap<KeyId, Secret>,
-    /// The number of the key that was added last.
+    /// The ID of the most recently added key.
     pub last: u16,
-    /// A node that knows these keys has left, so a new key must follow.
+    /// A node that knows these keys has left, so a new key is needed.
     pub stale: bool,
-    /// How many nodes have left so far.
+    /// The number of nodes that have left so far.
     pub departures: u64,
 }
 
 impl KeyRing {
-    /// Notes that a node that knows the keys is no longer a member.
+    /// Records that a node which knows the keys is no longer a member.
     pub(in crate::rules) fn somebody_left(&mut self) {
         self.stale = true;
         self.departures = self.departures.wrapping_add(1);
@@ -32,13 +32,13 @@ impl KeyRing {
 
     pub(super) fn add(&mut self, secret: &Secret, departures: Option<u64>) -> Result<(), SecurityRefusal> {
         if self.keys.values().any(|known| known == secret) {
-            // A proposer that was not told the result proposes the same key again.
+            // A retry by a proposer that missed the result.
             return Ok(());
         }
         if self.next().is_some() || self.keys.len() >= MAX_KEYS {
             return Err(SecurityRefusal::Rotating);
         }
-        // Numbers start again after 65,535. 0 is no key's number, and numbers of keys that are still accepted are passed over.
+        // IDs wrap after 65,535, skipping 0 and IDs still in use.
         let next = |id: u16| id.checked_add(1).unwrap_or(1);
         let mut id = next(self.last);
         while self.keys.contains_key(&KeyId(id)) {
@@ -46,7 +46,8 @@ impl KeyRing {
         }
         self.last = id;
         self.keys.insert(KeyId(id), secret.clone());
-        // A node that left after the key was made, or that was still sent entries then, may know the key.
+        // A node that left after the key was generated, or still received log entries then, may
+        // know it.
         self.stale &= departures != Some(self.departures);
         Ok(())
     }
@@ -66,7 +67,7 @@ impl KeyRing {
         self.keys.remove(&id).map(|_| ()).ok_or(SecurityRefusal::NoSuchKey(id))
     }
 
-    /// The key that was added last, until it is in use.
+    /// The most recently added key, until it is promoted.
     pub fn next(&self) -> Option<KeyId> {
         Some(KeyId(self.last)).filter(|id| self.keys.contains_key(id) && self.primary != Some(*id))
     }

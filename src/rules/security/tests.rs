@@ -1,4 +1,4 @@
-//! What each change of who may speak does, and what it refuses.
+//! Tests of each security change and its refusals.
 
 use super::*;
 use crate::{
@@ -31,7 +31,7 @@ fn with_token(mut joining: Joining, at_unix_s: u64) -> Command {
 }
 
 #[test]
-fn a_token_lets_in_as_many_as_it_says_and_no_more() {
+fn token_admits_only_its_number_of_uses() {
     let mut state = cluster();
     state.apply(&Command::Security(made(1, token(2, 100)))).unwrap();
     for (node, number) in [("r3", 23), ("r4", 24)] {
@@ -41,23 +41,23 @@ fn a_token_lets_in_as_many_as_it_says_and_no_more() {
     assert_eq!(refused, CommandRefusal::Security(SecurityRefusal::NoSuchToken(TokenId([1; 8]))));
     assert_eq!(state.nodes.len(), 6);
     let revoked = state.apply(&Command::Security(SecurityChange::TokenRevoked(TokenId([1; 8])))).unwrap_err();
-    assert_eq!(revoked, CommandRefusal::Security(SecurityRefusal::NotThere(TokenId([1; 8]))), "whoever revokes it joins nothing");
+    assert_eq!(revoked, CommandRefusal::Security(SecurityRefusal::NotThere(TokenId([1; 8]))), "revoking reports its own error");
 }
 
 #[test]
-fn an_expired_token_or_one_for_other_roles_lets_nobody_in_and_is_not_used_up() {
+fn expired_or_wrong_role_token_is_refused_unused() {
     let mut state = cluster();
     state.apply(&Command::Security(made(1, token(1, 100)))).unwrap();
     let late = state.apply(&with_token(joining("r3", 23, Role::RealServer), 100)).unwrap_err();
     assert_eq!(late, CommandRefusal::Security(SecurityRefusal::TokenExpired(TokenId([1; 8]))));
-    assert!(late.to_string().contains("by the clock of the leader"), "{late}");
+    assert!(late.to_string().contains("according to the leader's clock"), "{late}");
     let wrong = state.apply(&with_token(joining("d3", 13, Role::Director), 99)).unwrap_err();
     assert!(wrong.to_string().contains("token create --roles director"), "{wrong}");
     assert_eq!(state.apply(&with_token(joining("r3", 23, Role::RealServer), 99)), Ok(Some(NodeId(5))));
 }
 
 #[test]
-fn a_join_that_is_refused_does_not_use_its_token_up() {
+fn refused_join_does_not_use_the_token() {
     let mut state = cluster();
     state.apply(&Command::Security(made(1, token(1, 100)))).unwrap();
     assert!(matches!(state.apply(&with_token(joining("x", 21, Role::RealServer), 99)), Err(CommandRefusal::AddressTaken { .. })));
@@ -74,10 +74,10 @@ fn numbered(id: u16) -> TokenId {
 }
 
 #[test]
-fn a_clock_that_is_ahead_takes_no_token_from_others_and_a_day_later_it_is_forgotten() {
+fn expired_token_is_kept_for_a_day() {
     let mut security = security();
     security.apply(&made_at(1, 100, 50)).unwrap();
-    // Another director's clock is hours ahead: for it, the first one is long over.
+    // On a leader whose clock is hours ahead, the first token has long expired.
     security.apply(&made_at(2, 50_100, 50_000)).unwrap();
     let roles = Roles::new([Role::RealServer]).unwrap();
     assert!(security.check_token(&TokenUse { id: numbered(1), at_unix_s: 99 }, &roles).is_ok());
@@ -86,7 +86,7 @@ fn a_clock_that_is_ahead_takes_no_token_from_others_and_a_day_later_it_is_forgot
 }
 
 #[test]
-fn expired_tokens_make_room_for_new_ones_and_valid_ones_do_not() {
+fn only_expired_tokens_are_evicted() {
     let mut security = security();
     for id in 0..1000 {
         security.apply(&made_at(id, 100, 50)).unwrap();
@@ -102,7 +102,7 @@ fn expired_tokens_make_room_for_new_ones_and_valid_ones_do_not() {
 }
 
 #[test]
-fn a_token_lasts_as_long_as_its_maker_said_by_the_clock_that_it_is_used_by() {
+fn token_lifetime_is_rebased_on_leader_clock() {
     let stamped = Command::Security(made_at(1, 5000, 1400)).by_clock(100);
     assert_eq!(stamped, Command::Security(made_at(1, 3700, 100)));
     let other = Command::NodeLeft(name("r1"));
@@ -110,7 +110,7 @@ fn a_token_lasts_as_long_as_its_maker_said_by_the_clock_that_it_is_used_by() {
 }
 
 #[test]
-fn a_gossip_key_is_added_promoted_and_then_the_old_one_dropped() {
+fn gossip_key_is_added_promoted_and_dropped() {
     let mut security = security();
     let (one, two) = (KeyId(1), KeyId(2));
     security.apply(&key_added(2, None)).unwrap();
@@ -124,7 +124,7 @@ fn a_gossip_key_is_added_promoted_and_then_the_old_one_dropped() {
 }
 
 #[test]
-fn key_numbers_go_around_past_0_and_past_what_is_there() {
+fn key_ids_wrap_and_skip_used_ones() {
     let mut security = security();
     security.keyring.last = u16::MAX;
     security.apply(&key_added(2, None)).unwrap();
@@ -132,7 +132,7 @@ fn key_numbers_go_around_past_0_and_past_what_is_there() {
 }
 
 #[test]
-fn a_ca_is_trusted_before_it_issues_and_what_it_has_made_ends_with_it() {
+fn dropping_a_ca_revokes_its_tokens_and_identities() {
     let mut security = security();
     security.apply(&made(1, token(1, 100))).unwrap();
     security.apply(&known("ann", OLD)).unwrap();
@@ -150,7 +150,7 @@ fn a_ca_is_trusted_before_it_issues_and_what_it_has_made_ends_with_it() {
     assert_eq!(security.authorities.trusted.keys().copied().collect::<Vec<_>>(), [NEW]);
     assert_eq!(security.tokens.keys().copied().collect::<Vec<_>>(), [TokenId([2; 8])]);
     assert_eq!(security.identities.keys().cloned().collect::<Vec<_>>(), [name("bob")]);
-    assert_eq!(security.apply(&known("eve", OLD)), Err(SecurityRefusal::NoSuchAuthority(OLD)), "made before, committed after");
+    assert_eq!(security.apply(&known("eve", OLD)), Err(SecurityRefusal::NoSuchAuthority(OLD)), "proposed before the drop, committed after");
 }
 
 fn known(who: &str, authority: Fingerprint) -> SecurityChange {
@@ -159,7 +159,7 @@ fn known(who: &str, authority: Fingerprint) -> SecurityChange {
 }
 
 #[test]
-fn an_upcoming_ca_that_is_given_up_takes_no_token_with_it_and_makes_room_for_another() {
+fn abandoned_upcoming_ca_frees_its_slot() {
     let mut security = security();
     security.apply(&made(1, token(1, 100))).unwrap();
     security.apply(&SecurityChange::AuthorityAdded { fingerprint: NEW, der: vec![2] }).unwrap();
@@ -171,19 +171,19 @@ fn an_upcoming_ca_that_is_given_up_takes_no_token_with_it_and_makes_room_for_ano
 }
 
 #[test]
-fn who_leaves_makes_the_keyring_stale() {
+fn departure_makes_the_keyring_stale() {
     let mut state = cluster();
     state.apply(&Command::NodeLeft(name("r2"))).unwrap();
     assert!(state.security.keyring.stale);
 }
 
 #[test]
-fn only_a_key_that_nobody_who_left_hears_of_follows_those_that_they_know() {
+fn only_a_key_hidden_from_leavers_clears_stale() {
     let mut security = security();
     assert!(!is_stale_after(&mut security, &key_added(2, None)));
     security.keyring.somebody_left();
-    assert!(is_stale_after(&mut security, &key_added(3, None)), "an administrator does not know who still hears of it");
-    assert!(is_stale_after(&mut security, &key_added(4, Some(0))), "another left between");
+    assert!(is_stale_after(&mut security, &key_added(3, None)), "a manual rotation does not check for departed nodes");
+    assert!(is_stale_after(&mut security, &key_added(4, Some(0))), "another node left in between");
     security.apply(&SecurityChange::KeyDropped(KeyId(1))).unwrap();
     assert!(!is_stale_after(&mut security, &key_added(5, Some(1))));
 }

@@ -1,4 +1,4 @@
-//! Nodes that administrators keep empty, and their servers.
+//! Node maintenance and the servers that it drains.
 
 use super::*;
 use crate::model::{Halt, MaintenanceChange};
@@ -13,7 +13,7 @@ fn halted(state: &ClusterState) -> Vec<String> {
 }
 
 #[test]
-fn a_nodes_servers_are_drained_with_it_also_those_that_come_later_and_are_back_with_it() {
+fn node_maintenance_drains_current_and_new_servers() {
     let mut state = cluster();
     state.apply(&kept_empty("r1", true)).unwrap();
     state.apply(&kept_empty("r1", true)).unwrap();
@@ -33,7 +33,7 @@ fn a_nodes_servers_are_drained_with_it_also_those_that_come_later_and_are_back_w
 }
 
 #[test]
-fn what_an_administrator_says_of_a_server_counts_before_that() {
+fn explicit_override_wins_over_node_maintenance() {
     let mut state = cluster();
     let say = |state: &mut ClusterState, change| state.apply(&maintenance::maintain("r1", change, 1)).unwrap();
     say(&mut state, MaintenanceChange::Drain);
@@ -50,7 +50,7 @@ fn what_an_administrator_says_of_a_server_counts_before_that() {
 }
 
 #[test]
-fn a_node_that_leaves_takes_that_with_it() {
+fn leaving_ends_node_maintenance() {
     let mut state = cluster();
     state.apply(&kept_empty("d2", true)).unwrap();
     state.apply(&left("d2")).unwrap();
@@ -58,7 +58,7 @@ fn a_node_that_leaves_takes_that_with_it() {
 }
 
 #[test]
-fn the_last_director_in_service_is_emptied_by_force_only_and_stays_a_member() {
+fn last_director_needs_force_and_cannot_leave() {
     let mut state = cluster();
     state.apply(&kept_empty("d1", true)).unwrap();
     is_refused(&mut state, &kept_empty("d2", true), &CommandRefusal::LastInService(name("d2")));
@@ -70,7 +70,7 @@ fn the_last_director_in_service_is_emptied_by_force_only_and_stays_a_member() {
 }
 
 #[test]
-fn servers_are_enabled_when_their_node_leaves_or_they_move_to_another_one() {
+fn servers_are_enabled_on_leave_or_move() {
     let mut state = cluster();
     state.apply(&kept_empty("r1", true)).unwrap();
     state.apply(&left("r1")).unwrap();
@@ -83,7 +83,7 @@ fn servers_are_enabled_when_their_node_leaves_or_they_move_to_another_one() {
     assert_eq!(halted(&state), [""; 0]);
     state.apply(&replace(None, web())).unwrap();
     state.apply(&kept_empty("r1", true)).unwrap();
-    // Both are on r1 now, which is kept empty, too.
+    // Both servers are now on r1, which is also in maintenance.
     server_of(&mut rules, "r2").node = Some(name("r1"));
     state.apply(&replace(None, rules)).unwrap();
     assert_eq!(halted(&state), ["http/r1", "http/r2"]);

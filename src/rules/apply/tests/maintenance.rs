@@ -1,4 +1,4 @@
-//! What administrators say of single servers lasts as long as the rules have them.
+//! Server overrides last as long as the server is configured.
 
 use super::*;
 use crate::model::{Halt, MaintenanceChange, Since};
@@ -13,25 +13,25 @@ pub(super) fn some() -> impl Strategy<Value = MaintenanceChange> {
 }
 
 #[test]
-fn a_server_stays_drained_through_other_rules_and_no_longer_than_they_have_it() {
+fn drain_survives_apply_until_server_is_removed() {
     let mut state = cluster();
     let revision = state.revision;
     state.apply(&maintain("r1", MaintenanceChange::Drain, 7)).unwrap();
     assert_eq!(state.maintenance[&target("http", "r1")].halt, Some(Since { value: Halt::Drained, unix_s: 7 }));
-    assert_eq!((state.maintenance.len(), state.revision), (1, revision), "the rules are as they were");
+    assert_eq!((state.maintenance.len(), state.revision), (1, revision), "the configuration is unchanged");
     let mut rules = web();
     server_of(&mut rules, "r1").weight = Weight(9);
     state.apply(&replace(None, rules.clone())).unwrap();
-    assert_eq!(state.maintenance.len(), 1, "an apply does not end it");
+    assert_eq!(state.maintenance.len(), 1, "apply does not end a drain");
     service(&mut rules).servers.remove(&name("r1"));
     state.apply(&replace(None, rules)).unwrap();
     assert!(state.maintenance.is_empty());
     state.apply(&replace(None, web())).unwrap();
-    assert!(state.maintenance.is_empty(), "a server that comes back is a new one");
+    assert!(state.maintenance.is_empty(), "a re-added server starts without overrides");
 }
 
 #[test]
-fn what_was_said_goes_when_all_of_it_is_taken_back_and_unknown_servers_are_refused() {
+fn cleared_overrides_vanish_and_unknown_servers_fail() {
     let mut state = cluster();
     for change in [MaintenanceChange::Disable, MaintenanceChange::Weight(Weight(3)), MaintenanceChange::Enable] {
         state.apply(&maintain("http/r1", change, 1)).unwrap();

@@ -1,4 +1,4 @@
-//! Who may come in, under which name and address, and what going for good means.
+//! Admission and removal of members.
 
 use super::*;
 use crate::{
@@ -40,14 +40,14 @@ fn with_token(roles: &[Role]) -> ClusterState {
     state
 }
 
-/// Comes in by that token, with the key `number`.
+/// Joins with that token and the key `number`.
 fn by_token(node: &str, number: u8, role: Role) -> Command {
     let token = Some(TokenUse { id: TOKEN, at_unix_s: 60 });
     Command::NodeJoined(Joining { token, ..joining(node, number, role) })
 }
 
 #[test]
-fn a_removed_node_whose_certificate_is_somebody_elses_stays_out_until_it_is_allowed_back() {
+fn removed_node_is_barred_with_external_ca() {
     let mut state = foreign_cluster();
     assert_eq!(state.apply(&removed("r1")), Ok(Some(NodeId(3))));
     assert!(!state.nodes.contains_key(&name("r1")));
@@ -61,19 +61,19 @@ fn a_removed_node_whose_certificate_is_somebody_elses_stays_out_until_it_is_allo
 }
 
 #[test]
-fn a_node_that_left_by_itself_may_come_back_unless_it_is_removed_after_that() {
+fn node_that_left_may_rejoin_unless_removed() {
     let mut state = foreign_cluster();
     state.apply(&left("r1")).unwrap();
     assert!(state.apply(&joined("r1", 21, Role::RealServer)).is_ok());
     state.apply(&left("r1")).unwrap();
-    // A stolen node that leaves before it can be removed is not safe from it.
+    // A compromised node cannot evade the bar by leaving first.
     assert_eq!(state.apply(&removed("r1")), Ok(None));
-    assert_eq!(state.apply(&removed("r1")), Ok(None), "asked again, because an answer was lost");
+    assert_eq!(state.apply(&removed("r1")), Ok(None), "a retry is idempotent");
     is_refused(&mut state, &joined("r1", 21, Role::RealServer), &CommandRefusal::Barred(name("r1")));
 }
 
 #[test]
-fn a_cluster_with_a_ca_of_its_own_bars_nobody() {
+fn built_in_ca_bars_no_names() {
     let mut state = cluster();
     assert_eq!(state.apply(&removed("r1")), Ok(Some(NodeId(3))));
     assert!(state.security.keyring.stale);
@@ -84,7 +84,7 @@ fn a_cluster_with_a_ca_of_its_own_bars_nobody() {
 }
 
 #[test]
-fn nobody_is_let_in_again_for_want_of_room() {
+fn full_bar_list_refuses_removals() {
     let mut state = foreign_cluster();
     for n in 0..crate::rules::MAX_BARRED {
         state.apply(&removed(&format!("n{n}"))).unwrap();
@@ -99,21 +99,21 @@ fn nobody_is_let_in_again_for_want_of_room() {
 }
 
 #[test]
-fn another_port_of_a_members_machine_is_its_address_too() {
+fn address_conflict_ignores_the_port() {
     let mut state = cluster();
     let at = |addr: &str, node: &str| {
         let addr: SocketAddr = addr.parse().unwrap();
         Command::NodeJoined(Joining { addr, ..joining(node, 99, Role::RealServer) })
     };
     let taken = |addr: &str| CommandRefusal::AddressTaken { addr: addr.to_owned(), owner: name("r2") };
-    // A member of its own name or a new one; IPv4 in an IPv6 dress is no way around it.
+    // Applies to new and existing names, and to IPv4-mapped addresses.
     for addr in ["192.0.2.22:1", "[::ffff:192.0.2.22]:7420"] {
         is_refused(&mut state, &at(addr, "a"), &taken(addr));
         is_refused(&mut state, &keeping_its_number(at(addr, "r1")), &taken(addr));
     }
     let vip = CommandRefusal::VipIsNode { address: host(100), node: name("a") };
     is_refused(&mut state, &at("[::ffff:192.0.2.100]:7420", "a"), &vip);
-    // Tests have several agents on one machine.
+    // Tests run several agents on loopback.
     assert!(state.apply(&at("127.0.0.1:7420", "a")).is_ok());
     assert!(state.apply(&at("127.0.0.1:7430", "b")).is_ok());
     let taken = CommandRefusal::AddressTaken { addr: "127.0.0.1:7430".to_owned(), owner: name("b") };
@@ -121,14 +121,14 @@ fn another_port_of_a_members_machine_is_its_address_too() {
 }
 
 #[test]
-fn all_members_have_addresses_of_one_family() {
+fn members_share_one_address_family() {
     let mut state = cluster();
     let six: SocketAddr = "[2001:db8::31]:7420".parse().unwrap();
     let at_six = |node: &str| Command::NodeJoined(Joining { addr: six, ..joining(node, 31, Role::Director) });
     let other = |owner: &str, number| CommandRefusal::OtherFamily { address: six.ip(), other: host(number), owner: name(owner) };
     is_refused(&mut state, &at_six("d3"), &other("d1", 11));
     is_refused(&mut state, &keeping_its_number(at_six("d1")), &other("d2", 12));
-    // Whoever is alone may move, and others follow.
+    // A lone member may change family; later members must match it.
     let mut alone = ClusterState::default();
     alone.apply(&joined("d1", 11, Role::Director)).unwrap();
     assert!(alone.apply(&at_six("d1")).is_ok());
@@ -137,18 +137,18 @@ fn all_members_have_addresses_of_one_family() {
 }
 
 #[test]
-fn a_members_name_with_another_key_wants_a_token_for_that_members_roles() {
+fn replacing_a_member_needs_a_token_for_its_roles() {
     let (director, real) = (Role::Director, Role::RealServer);
     let refusal = |has: &str, node: &str| CommandRefusal::Replaces { name: name(node), has: has.to_owned() };
     let mut state = with_token(&[real]);
     is_refused(&mut state, &by_token("d1", 91, real), &refusal("director", "d1"));
     let words = refusal("director", "d1").to_string();
     assert!(words.contains("`lvs-agent token create --roles director`"), "{words}");
-    assert!(state.apply(&by_token("r1", 91, real)).is_ok(), "a real server set up anew");
+    assert!(state.apply(&by_token("r1", 91, real)).is_ok(), "a reinstalled real server");
 
     let mut state = with_token(&[director, real]);
     assert!(state.apply(&by_token("d1", 91, real)).is_ok(), "d2 directs");
-    // The same key needs no token; a new name is nobody's.
+    // Neither the same key nor a new name replaces a member.
     let mut state = with_token(&[real]);
     assert!(state.apply(&by_token("d1", 11, real)).is_ok());
     let mut state = with_token(&[real]);
@@ -156,23 +156,23 @@ fn a_members_name_with_another_key_wants_a_token_for_that_members_roles() {
 }
 
 #[test]
-fn a_key_that_is_replaced_makes_the_gossip_key_stale_and_one_that_comes_back_does_not() {
+fn only_a_replaced_node_key_stales_the_gossip_key() {
     let mut state = cluster();
     state.apply(&joined("r1", 21, Role::RealServer)).unwrap();
     state.apply(&joined("r9", 99, Role::RealServer)).unwrap();
-    assert!(!state.security.keyring.stale, "with an empty log, but its key; and a new node");
+    assert!(!state.security.keyring.stale, "rejoining with the same key, or joining, is no departure");
     let Joining { addr, .. } = joining("r1", 21, Role::RealServer);
     state.apply(&Command::NodeJoined(Joining { addr, ..joining("r1", 91, Role::RealServer) })).unwrap();
     assert!(state.security.keyring.stale);
 }
 
 #[test]
-fn the_only_director_of_other_members_stays_one() {
+fn only_director_cannot_leave_or_change_role() {
     let (director, real) = (Role::Director, Role::RealServer);
     let mut state = cluster();
     state.apply(&left("d1")).unwrap();
     let refusal = CommandRefusal::OnlyDirector(name("d2"));
-    assert!(refusal.to_string().contains("`lvs-agent node rename-roles`"), "{refusal}");
+    assert!(refusal.to_string().contains("`lvs-agent node set-roles`"), "{refusal}");
     for change in [left("d2"), removed("d2"), given("d2", real), joined("d2", 12, real), joined("d2", 92, Role::Witness)] {
         is_refused(&mut state, &change, &refusal);
     }
@@ -185,7 +185,7 @@ fn the_only_director_of_other_members_stays_one() {
 }
 
 #[test]
-fn the_last_node_may_leave_and_not_give_its_cluster_up_otherwise() {
+fn last_node_may_leave_but_not_drop_its_role() {
     let mut state = cluster();
     for node in ["d1", "r1", "r2"] {
         state.apply(&left(node)).unwrap();
@@ -195,16 +195,16 @@ fn the_last_node_may_leave_and_not_give_its_cluster_up_otherwise() {
 }
 
 #[test]
-fn roles_that_certificates_say_are_not_given_by_hand() {
+fn roles_cannot_be_set_with_external_ca() {
     let mut state = foreign_cluster();
     is_refused(&mut state, &given("r1", Role::Director), &CommandRefusal::RolesFromCertificate(name("r1")));
     is_refused(&mut state, &given("r9", Role::Director), &CommandRefusal::NoSuchNode(name("r9")));
     let words = CommandRefusal::RolesFromCertificate(name("r1")).to_string();
-    assert!(words.contains("have one made for r1") && words.contains("`lvs-agent join SEED`"), "{words}");
+    assert!(words.contains("issue r1 a certificate") && words.contains("`lvs-agent join SEED`"), "{words}");
 }
 
 #[test]
-fn there_are_as_many_members_as_gossip_has_room_for() {
+fn member_count_is_limited() {
     let mut state = cluster();
     let newcomer = |number: usize| {
         let joining = joining(&format!("n{number}"), 0, Role::RealServer);
@@ -216,7 +216,7 @@ fn there_are_as_many_members_as_gossip_has_room_for() {
     is_refused(&mut state, &newcomer(1000), &CommandRefusal::Full(MAX_MEMBERS));
     let words = CommandRefusal::Full(MAX_MEMBERS).to_string();
     assert!(words.contains("280") && words.contains("`lvs-agent node remove NAME`"), "{words}");
-    // A member comes back, and in the place of one that is gone there is room.
+    // A member may still rejoin, and a departure frees a slot.
     assert!(state.apply(&newcomer(5)).is_ok());
     assert!(state.apply(&Command::NodeLeft(name("n7"))).is_ok());
     assert!(state.apply(&newcomer(1000)).is_ok());

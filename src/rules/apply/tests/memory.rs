@@ -1,14 +1,14 @@
-//! What a state has in memory.
+//! Memory sharing within the state.
 
 use super::*;
 use crate::rules::Verdicts;
 
 #[test]
-fn names_and_reasons_are_in_memory_once_also_in_a_state_that_was_read() {
+fn names_and_reasons_are_shared_after_restore() {
     let mut state = cluster();
     let changes = ["r1", "r2"].map(|server| verdict_change("http", server, Verdict::Up, "all say up"));
     state.apply(&Command::Verdicts(changes.into())).unwrap();
-    // Whoever reads a state has all of it anew.
+    // Deserialising allocates everything separately.
     let mut read = state.clone();
     let verdicts = state.verdicts.iter().map(|(Target { service, server }, (to, why))| {
         (Target { service: service.clone(), server: server.as_str().parse().unwrap() }, (*to, VerdictReason::clone(why).into()))
