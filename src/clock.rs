@@ -1,6 +1,7 @@
-//! The clocks: `CLOCK_BOOTTIME`, which also runs while a machine is suspended, and Unix time.
+//! Clocks: `CLOCK_BOOTTIME`, which keeps running during suspend, and Unix time.
 //!
-//! std's `Instant` is `CLOCK_MONOTONIC`, which stops while suspended: a lease counted with it would outlive its promise.
+//! std's `Instant` uses `CLOCK_MONOTONIC`, which stops during suspend. A lease timed with it could
+//! outlive its expiry on other nodes.
 
 use std::{
     fmt,
@@ -14,12 +15,10 @@ use std::{
 pub struct BootInstant(Duration);
 
 impl BootInstant {
-    /// The time `since_boot` after boot.
     pub const fn from_boot(since_boot: Duration) -> Self {
         Self(since_boot)
     }
 
-    /// The time since boot.
     pub const fn since_boot(self) -> Duration {
         self.0
     }
@@ -29,7 +28,7 @@ impl BootInstant {
         self.0.saturating_sub(earlier.0)
     }
 
-    /// `self` moved back by `by`, not before boot.
+    /// `self` minus `by`, saturating at boot.
     pub fn saturating_sub(self, by: Duration) -> Self {
         Self(self.0.saturating_sub(by))
     }
@@ -55,48 +54,47 @@ impl fmt::Debug for BootInstant {
     }
 }
 
-/// Unix time in milliseconds, as labels for people have it.
+/// Converts Unix time to milliseconds, the unit of displayed timestamps.
 pub fn unix_ms(unix: Duration) -> u64 {
     u64::try_from(unix.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// The present on both clocks of a machine.
+/// The current time on both clocks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct BothClocks {
-    /// Boot-time clock: deadlines are counted on it.
+    /// Used for deadlines.
     pub boot: BootInstant,
-    /// Unix time, which nodes share roughly: for labels, for turns, and for numbers that no earlier start has used.
+    /// Roughly the same on all nodes. Used for timestamps, probe slots, and numbers that must be
+    /// unique across restarts.
     pub unix: Duration,
 }
 
-/// The clocks that tasks and io read. Pure files read no clock; they are given `now`.
+/// The time source of tasks and I/O code. Pure code takes `now` as a parameter instead.
 pub trait Clock: Send + Sync + 'static {
-    /// The present boot-time.
     fn now(&self) -> BootInstant;
 
-    /// Unix time as this machine has it. It may jump, so it is used for labels and for spreading work, never for a promise.
+    /// Local Unix time. It may jump, so use it for timestamps and for spreading work, never for a
+    /// safety deadline.
     fn unix_now(&self) -> Duration {
         read(rustix::time::ClockId::Realtime)
     }
 }
 
-/// Both clocks, for who looks at them all the time: Unix time is read anew each second, and goes on as the boot-time clock does until then.
+/// Reads both clocks cheaply: Unix time is read once a second and extrapolated in between.
 pub struct QuickClocks {
     clock: Arc<dyn Clock>,
     read: BothClocks,
 }
 
-/// For so long Unix time is not read anew.
+/// Time for which a reading of Unix time is reused.
 const UNIX_STANDS: Duration = Duration::from_secs(1);
 
 impl QuickClocks {
-    /// Reads both.
     pub fn new(clock: Arc<dyn Clock>) -> Self {
         let read = BothClocks { boot: clock.now(), unix: clock.unix_now() };
         Self { clock, read }
     }
 
-    /// The present.
     pub fn look(&mut self) -> BothClocks {
         let boot = self.clock.now();
         let since = boot - self.read.boot;
@@ -123,25 +121,25 @@ fn read(clock: rustix::time::ClockId) -> Duration {
     Duration::new(u64::try_from(t.tv_sec).unwrap_or(0), u32::try_from(t.tv_nsec).unwrap_or(0))
 }
 
-/// For how many microseconds this thread has computed: in the log, two of them tell what the agent itself needed, however busy its machine is.
+/// CPU time of this thread in microseconds. The difference of two readings is independent of
+/// machine load.
 pub fn thread_cpu_us() -> u64 {
     u64::try_from(read(rustix::time::ClockId::ThreadCPUTime).as_micros()).unwrap_or(u64::MAX)
 }
 
-/// A clock that moves only when a test moves it.
+/// A clock that tests advance by hand.
 #[derive(Clone, Debug, Default)]
 pub struct ManualClock(Arc<Mutex<BootInstant>>);
 
 impl ManualClock {
-    /// Moves the clock forward.
     pub fn advance(&self, by: Duration) {
-        let mut now = self.0.lock().expect("no holder of this lock panics");
+        let mut now = self.0.lock().expect("lock is not poisoned");
         *now = *now + by;
     }
 }
 
 impl Clock for ManualClock {
     fn now(&self) -> BootInstant {
-        *self.0.lock().expect("no holder of this lock panics")
+        *self.0.lock().expect("lock is not poisoned")
     }
 }

@@ -1,15 +1,15 @@
-//! Decides when something that happens again and again is logged: at once, then once a minute with a count. Pure.
+//! Throttles repeated log lines: the first is logged at once, then one a minute with a count.
 
 use crate::clock::BootInstant;
 use std::{collections::BTreeMap, time::Duration};
 
-/// Time between two equal lines in the log.
+/// Minimum time between two identical lines.
 const LINE_EVERY: Duration = Duration::from_secs(60);
 
-/// Most lines that are remembered. A line that was forgotten is logged again at once.
+/// Maximum number of tracked lines. An evicted line is logged again immediately.
 const MOST_LINES: usize = 64;
 
-/// A line that may be logged again and again.
+/// Throttle for one log line.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Repeat {
     logged: Option<BootInstant>,
@@ -28,7 +28,8 @@ impl Repeat {
     }
 }
 
-/// Lines about things of one kind, for example about VIP groups. A different text about the same thing is another line.
+/// Throttles for lines about subjects of one kind, such as VIP groups. Each pair of subject and
+/// text is throttled separately.
 #[derive(Clone, Debug)]
 pub struct Repeats<K> {
     lines: BTreeMap<(K, String), Repeat>,
@@ -41,7 +42,8 @@ impl<K> Default for Repeats<K> {
 }
 
 impl<K: Ord + Clone> Repeats<K> {
-    /// Counts one occurrence of a line. If it is due, returns the number of occurrences since it was due last.
+    /// Counts one occurrence. If the line is due, returns the number of occurrences since it was
+    /// last logged.
     pub fn due(&mut self, about: &K, line: &str, now: BootInstant) -> Option<u64> {
         let key = (about.clone(), line.to_owned());
         if self.lines.len() >= MOST_LINES && !self.lines.contains_key(&key) {
@@ -51,7 +53,8 @@ impl<K: Ord + Clone> Repeats<K> {
         self.lines.entry(key).or_default().due(now)
     }
 
-    /// Forgets the lines about something that is well again, so that the next one is logged at once. Returns whether there was one.
+    /// Forgets the lines about a subject that has recovered, so that the next one is logged at
+    /// once. Returns true if there were any.
     pub fn over(&mut self, about: &K) -> bool {
         let before = self.lines.len();
         self.lines.retain(|(of, _), _| of != about);
@@ -68,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_is_said_at_once_and_then_once_a_minute_with_its_count() {
+    fn repeats_are_logged_once_a_minute_with_a_count() {
         let mut repeats = Repeats::default();
         let said: Vec<(u64, u64)> =
             (0..200).step_by(3).filter_map(|second| Some((second, repeats.due(&"web", "no eth9", at(second))?))).collect();
@@ -76,16 +79,16 @@ mod tests {
     }
 
     #[test]
-    fn what_changes_is_said_at_once_and_what_alternates_is_not_said_at_each_turn() {
+    fn alternating_lines_are_throttled_separately() {
         let mut repeats = Repeats::default();
         let lines = ["no eth9", "no eth9", "refused", "no eth9", "refused"];
         let said: Vec<Option<u64>> = (0..).zip(lines).map(|(second, line)| repeats.due(&"web", line, at(second))).collect();
         assert_eq!(said, [Some(1), None, Some(1), None, None]);
-        assert_eq!(repeats.due(&"db", "no eth9", at(5)), Some(1), "it is about another group");
+        assert_eq!(repeats.due(&"db", "different subject", at(5)), Some(1), "it is about another group");
     }
 
     #[test]
-    fn what_was_over_is_news_when_it_comes_again() {
+    fn cleared_subject_is_logged_again_at_once() {
         let mut repeats = Repeats::default();
         assert!(!repeats.over(&"web"));
         repeats.due(&"web", "no eth9", at(0));
@@ -95,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn its_memory_is_bounded_and_what_was_said_longest_ago_is_forgotten() {
+    fn oldest_line_is_evicted() {
         let mut repeats = Repeats::default();
         for second in 0..1000 {
             repeats.due(&"web", &second.to_string(), at(second));

@@ -1,6 +1,6 @@
-//! Long-running tasks with names. A task that ends before it was told to is a fault, which names the task and says why it ended.
+//! Named long-running tasks. A task that exits before it is cancelled is a fault.
 //!
-//! Besides, what many tasks do: have another thread work, see what work costs, wait for a time that there may not be, and send news on a watch.
+//! Also has helpers for tasks: blocking work, CPU accounting, optional deadlines and watch updates.
 
 mod condition_board;
 
@@ -23,25 +23,24 @@ use tokio::{
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-/// A task ended before it was told to.
+/// A task exited before it was cancelled.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("the task `{task}` ended by itself: {why}")]
+#[error("task `{task}` exited unexpectedly: {why}")]
 pub struct TaskFault {
-    /// Its name.
     pub task: &'static str,
-    /// What it returned, or the text of its panic.
+    /// The task's error, or its panic message.
     pub why: String,
 }
 
 /// A type that a task may return.
 pub trait TaskEnd: Send + 'static {
-    /// Why it ended, for a fault.
+    /// Describes the exit for a [`TaskFault`].
     fn why(self) -> String;
 }
 
 impl TaskEnd for () {
     fn why(self) -> String {
-        "it returned".to_owned()
+        "returned without an error".to_owned()
     }
 }
 
@@ -68,14 +67,14 @@ pub struct Tasks {
 impl Default for Tasks {
     fn default() -> Self {
         let tracker = TaskTracker::new();
-        // A closed tracker still accepts tasks, and [`Tasks::all_ended`] returns only if it is closed.
+        // A closed tracker still accepts tasks, and `all_ended` returns only if it is closed.
         tracker.close();
         Self { tracker, running: Arc::default(), fault: watch::channel(None).0 }
     }
 }
 
 impl Tasks {
-    /// Runs `task`. If it ends before `until` is cancelled, that is a fault of the group, whatever it returns.
+    /// Spawns `task`. Exiting before `until` is cancelled is a fault, whatever the task returns.
     pub fn spawn<O: TaskEnd>(
         &self,
         name: &'static str,
@@ -84,20 +83,20 @@ impl Tasks {
     ) -> JoinHandle<()> {
         let (group, until) = (self.clone(), until.clone());
         self.names().push(name);
-        // Nothing of the task is used after a panic.
+        // None of the task's state is used after a panic.
         let guarded = AssertUnwindSafe(task).catch_unwind();
         self.tracker.spawn(async move {
-            let why = guarded.await.map_or_else(|panic| format!("it panicked: {}", panic_text(&*panic)), TaskEnd::why);
+            let why = guarded.await.map_or_else(|panic| format!("panicked: {}", panic_text(&*panic)), TaskEnd::why);
             group.ended(name, why, until.is_cancelled());
         })
     }
 
-    /// Returns with the first fault; never if there is none. Cancel-safe: a fault stays.
+    /// Waits for the first fault. Cancel-safe.
     pub async fn failed(&self) -> TaskFault {
         let mut fault = self.fault.subscribe();
         match fault.wait_for(Option::is_some).await.map(|fault| fault.clone()) {
             Ok(Some(fault)) => fault,
-            // `self` holds the sender, and what was waited for is there.
+            // Unreachable: `self` holds the sender, and the value is `Some`.
             Ok(None) | Err(_) => pending().await,
         }
     }
@@ -107,12 +106,12 @@ impl Tasks {
         self.fault.borrow().clone()
     }
 
-    /// Returns when no task runs any more.
+    /// Waits until all tasks have exited.
     pub async fn all_ended(&self) {
         self.tracker.wait().await;
     }
 
-    /// The names of the tasks that still run, for a message.
+    /// Comma-separated names of the running tasks.
     pub fn running(&self) -> String {
         self.names().join(", ")
     }
@@ -127,8 +126,8 @@ impl Tasks {
         if expected {
             return;
         }
-        // Each fault is logged: the first one may be a consequence of another.
-        tracing::error!(task, why, "a task ended that must not");
+        // Log every fault: the first one may be a consequence of another.
+        tracing::error!(task, why, "task exited unexpectedly");
         self.fault.send_if_modified(|fault| {
             let first = fault.is_none();
             fault.get_or_insert(TaskFault { task, why });
@@ -137,22 +136,23 @@ impl Tasks {
     }
 
     fn names(&self) -> MutexGuard<'_, Vec<&'static str>> {
-        self.running.lock().expect("no holder of this lock panics")
+        self.running.lock().expect("lock is not poisoned")
     }
 }
 
-/// The text of a panic, which is of one of two types.
+/// Extracts the message of a panic, which is a `&str` or a `String`.
 fn panic_text(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<&str>().copied();
-    text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("it does not say why")
+    text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("no message")
 }
 
-/// Has another thread do what takes long: nothing else of this process runs on this one meanwhile. A panic there is one here.
+/// Runs slow work on the blocking pool, so that it does not stall the single-threaded runtime.
+/// Propagates panics.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     spawn_blocking(work).await.unwrap_or_else(|panicked| resume_unwind(panicked.into_panic()))
 }
 
-/// Does this work, and tells for how long the processor was busy with it: neither waiting counts, nor what other tasks do meanwhile.
+/// Runs `work` and also returns its CPU time, excluding waits and other tasks.
 pub async fn with_cost<T>(work: impl Future<Output = T>) -> (T, Duration) {
     let mut work = pin!(work);
     let mut cost_us = 0;
@@ -166,13 +166,13 @@ pub async fn with_cost<T>(work: impl Future<Output = T>) -> (T, Duration) {
     (done, Duration::from_micros(cost_us))
 }
 
-/// Calls `work`, and returns the processor time that it took with its result.
+/// Calls `work` and also returns its CPU time.
 pub fn cost_of<T>(work: impl FnOnce() -> T) -> (T, Duration) {
     let begun = thread_cpu_us();
     (work(), Duration::from_micros(thread_cpu_us().saturating_sub(begun)))
 }
 
-/// Waits until then; for ever where nothing is due. Cancel-safe.
+/// Sleeps until `due`, or forever if it is `None`. Cancel-safe.
 pub async fn sleep_until_some(due: Option<Instant>) {
     match due {
         Some(due) => sleep_until(due).await,
@@ -180,7 +180,8 @@ pub async fn sleep_until_some(due: Option<Instant>) {
     }
 }
 
-/// Sends a value unless it is there already, so that news alone wake those who wait. Returns whether it was news.
+/// Sends `value` only if it differs from the current one, so that receivers are not woken
+/// needlessly. Returns true if it was sent.
 pub fn send_news<T: PartialEq>(to: &watch::Sender<T>, value: T) -> bool {
     to.send_if_modified(|current| {
         let is_news = *current != value;
@@ -207,19 +208,19 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn every_way_to_end_is_a_fault_that_names_the_task_and_says_why() {
-        assert_eq!(fault_of(async {}).await, "the task `judge` ended by itself: it returned");
-        assert_eq!(fault_of(async { Ok::<(), io::Error>(()) }).await, "the task `judge` ended by itself: it returned");
+    async fn every_kind_of_exit_is_a_named_fault() {
+        assert_eq!(fault_of(async {}).await, "task `judge` exited unexpectedly: returned without an error");
+        assert_eq!(fault_of(async { Ok::<(), io::Error>(()) }).await, "task `judge` exited unexpectedly: returned without an error");
         let full = async { Err::<(), _>(io::Error::other("no space left")) };
-        assert_eq!(fault_of(full).await, "the task `judge` ended by itself: no space left");
+        assert_eq!(fault_of(full).await, "task `judge` exited unexpectedly: no space left");
         let text = async { panic!("no leader") };
-        assert_eq!(fault_of::<()>(text).await, "the task `judge` ended by itself: it panicked: no leader");
+        assert_eq!(fault_of::<()>(text).await, "task `judge` exited unexpectedly: panicked: no leader");
         let number = async { panic!("{} is not 2", 1) };
-        assert_eq!(fault_of::<()>(number).await, "the task `judge` ended by itself: it panicked: 1 is not 2");
+        assert_eq!(fault_of::<()>(number).await, "task `judge` exited unexpectedly: panicked: 1 is not 2");
     }
 
     #[tokio::test]
-    async fn the_first_fault_counts() {
+    async fn first_fault_is_kept() {
         let (tasks, until) = (Tasks::default(), CancellationToken::new());
         tasks.spawn("first", &until, async {}).await.unwrap();
         tasks.spawn("second", &until, async {}).await.unwrap();
@@ -227,7 +228,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_end_after_its_token_was_cancelled_is_none() {
+    async fn exit_after_cancellation_is_no_fault() {
         let (tasks, until) = (Tasks::default(), CancellationToken::new());
         for name in ["gossip", "reconcile"] {
             let told = until.clone();
@@ -246,7 +247,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_other_tasks_do_meanwhile_is_no_cost_of_work() {
+    async fn cpu_time_excludes_other_tasks() {
         const BUSY_US: u64 = 20_000;
         let busy = async {
             let begun = thread_cpu_us();
@@ -262,14 +263,14 @@ mod tests {
     }
 
     #[test]
-    fn only_another_value_is_news() {
+    fn equal_value_is_not_sent() {
         let (sender, receiver) = watch::channel(1);
         assert!(!send_news(&sender, 1) && !receiver.has_changed().unwrap());
         assert!(send_news(&sender, 2) && receiver.has_changed().unwrap());
     }
 
     #[tokio::test]
-    async fn who_waits_is_woken_by_a_fault_that_comes_later() {
+    async fn later_fault_wakes_waiter() {
         let (tasks, until) = (Tasks::default(), CancellationToken::new());
         let (end, ends) = oneshot::channel::<()>();
         tasks.spawn("view", &until, async move { drop(ends.await) });

@@ -1,4 +1,4 @@
-//! Counts the votes of a real server's observers, and decides the cluster's verdict on it. Pure.
+//! Counts the votes of a real server's observers and decides the cluster's verdict on it.
 
 mod changes;
 mod damping;
@@ -35,54 +35,58 @@ use crate::{
 use serde::{Deserialize, Serialize};
 use std::{borrow::Cow, collections::BTreeMap};
 
-/// What one observer has found of a target.
+/// One observer's view of a target's health.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Finding {
     /// `rise` probes in a row passed, and none has failed since.
     Up,
-    /// Up so far, but the last probe failed. The other observers probe at once.
+    /// Still up, but the last probe failed. The other observers probe immediately.
     Suspect,
     /// `fall` probes in a row failed, and `rise` probes in a row have not passed since.
     Down,
-    /// This node cannot probe until an operator changes something on it, or its own path is broken; the reason says what. The others decide without it.
+    /// This node cannot run the check, or its own network path is broken; the reason has details.
+    /// The others decide without it.
     Unable,
-    /// Down, as a node finds that runs late by its own clock. This is no vote, but its observer is counted: where all machines are busy, the last one that is
-    /// not late yet would decide alone otherwise.
+    /// Down, as seen by a node whose timers run late. It casts no vote but counts toward the total.
+    /// Otherwise, when all machines are overloaded, the last punctual one would decide alone.
     Late,
 }
 
-/// An observer's finding on a target. It is published when it changes, and holds for as long as its node is alive.
+/// An observer's result for a target. It is gossiped on change and stays valid while its node is
+/// alive.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Observation {
-    /// The finding.
     pub seen: Finding,
     /// The result of the last probe: `200 in 1 ms`, `connection refused`.
     pub reason: Reason,
-    /// The weight that the server is to have, if the last probe that passed has told one; `None`: that of the rules.
+    /// The weight reported by the last passing probe. `None` means the configured weight.
     pub weight: Option<Weight>,
-    /// When `seen` last changed, in Unix milliseconds of the observer; a label for people. 0: that was not told.
+    /// Time of the last state change in the observer's Unix milliseconds, for display. 0 if
+    /// unknown.
     pub since_unix_ms: u64,
-    /// The fingerprint of what was asked (see [`asked`]): an observation of a target's former address or check is no vote on the present one.
+    /// Fingerprint of the check (see [`server_fingerprint`]). A result for a previous address or
+    /// check is no vote on the current one.
     pub fingerprint: u32,
 }
 
-/// What one node has gossiped as an observer.
+/// The observations that one node has gossiped.
 #[derive(Clone, Copy, Debug)]
 pub struct ObserverReport<'a> {
-    /// The node is alive, so its observations hold.
+    /// True if the node is alive, so that its observations are valid.
     pub live: bool,
-    /// Its observations, but for those in `found_up`.
+    /// Observations other than those in `up_bitmap`.
     pub observations: &'a BTreeMap<Target, Observation>,
-    /// What it finds up and says no more of, with the numbering of that if this node knows it. `None`: it says all in words.
+    /// Healthy targets in compact form, with their index if this node knows it. `None` if the node
+    /// sends only full observations.
     pub found_up: Option<(Option<&'a Numbering>, &'a FoundUp)>,
 }
 
-/// What is known of how a probe has passed whose observer says no more than that.
+/// The reason shown for a result that was gossiped as a single bit.
 const PASSED: &str = "passed";
 
 impl<'a> ObserverReport<'a> {
-    /// What the node has found of a target by asking this (see [`asked`]). What it was asked formerly is no observation.
+    /// The node's observation of a target, if it was made with the check that has this fingerprint.
     pub fn found(&self, target: &Target, asked: u32) -> Option<Cow<'a, Observation>> {
         if let Some(said) = self.observations.get(target) {
             return (said.fingerprint == asked).then_some(Cow::Borrowed(said));
@@ -97,7 +101,7 @@ impl<'a> ObserverReport<'a> {
         self.live && (!self.observations.is_empty() || self.found_up.is_some_and(|(_, found_up)| !found_up.blocks.is_empty()))
     }
 
-    /// Whether this node can read all that the other one finds. Where it cannot, it reads what is down, and not what is up.
+    /// False if the node's bitmap uses an unknown index. Only its failures are readable then.
     pub fn is_understood(&self) -> bool {
         self.found_up.is_none_or(|(numbering, found_up)| numbering.is_some() || found_up.blocks.is_empty())
     }
@@ -106,22 +110,21 @@ impl<'a> ObserverReport<'a> {
 /// The reports of all nodes.
 pub type ObserverReports<'a> = BTreeMap<&'a NodeName, ObserverReport<'a>>;
 
-/// The vote of one observer, or the word of the server's own agent.
+/// The vote of one observer, or the self-report of the server's own agent.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Ballot<'a> {
-    /// It is the server's own agent. It is believed against its server, at once and alone. Where the check is of a process, which nobody else sees, the
-    /// server is up only if it says so, too.
+    /// True for the server's own agent, whose "down" is decisive by itself. For a process check,
+    /// which only that agent can run, its "up" is also required.
     pub is_own: bool,
-    /// The observer.
     pub observer: NodeName,
-    /// Its node is alive, so its observation holds. An observer that is not heard has no vote.
+    /// True if the node is alive. An unreachable observer has no vote.
     pub fresh: bool,
-    /// Its observation; `None` if it has not finished a first row of probes with the present check.
+    /// `None` until the observer has a first result for the current check.
     pub observation: Option<Cow<'a, Observation>>,
 }
 
-/// Whether of the other observers that are heard and understood more find a target up than do not. One that suspects it is no witness that it is up: servers
-/// that have just died are no fault of who finds that first. `asked`: the fingerprint of what they were asked.
+/// Returns true if most of the other reachable, readable observers find the target up. `Suspect`
+/// counts as not up here: the first observer to notice a real failure is not at fault.
 pub fn others_find_up(me: &NodeName, heard: &ObserverReports<'_>, target: &Target, asked: u32) -> bool {
     let others = heard.iter().filter(|(name, report)| **name != me && report.live && report.is_understood());
     let (mut up, mut not_up) = (0, 0);
@@ -135,22 +138,22 @@ pub fn others_find_up(me: &NodeName, heard: &ObserverReports<'_>, target: &Targe
     up > not_up
 }
 
-/// The result of a vote.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum VoteOutcome {
-    /// A majority of the observers that can ask agrees.
+    /// A majority of the observers that can run the check agrees.
     Decided(Verdict),
     /// No majority agrees: the last verdict stays.
     Undecided,
 }
 
-/// Counts the ballots of all observers of a target that can ask, those that are not heard included. The server's own agent needs nobody to agree.
+/// Counts the ballots of all observers that can run the check, including unreachable ones.
 ///
-/// A majority is one of all that [count](Ballot::counts), not of those that are heard: a leader
-/// that hears few others decides nothing until they are [lost](LostObservers). `Suspect` is a vote
-/// for up, because `fall` failures in a row have not been reached yet.
+/// The majority is of all ballots that [count](Ballot::counts), so a leader that reaches few
+/// observers decides nothing until the others are [lost](LostObservers). `Suspect` is a vote for
+/// up, because `fall` has not been reached yet.
 ///
-/// An agent of the server's own that has a ballot and no vote leaves the last verdict: it is asked only where nobody else knows.
+/// The server's own agent can mark it down alone. If that agent has a ballot but no vote (a process
+/// check), the server cannot be marked up.
 pub fn decide(ballots: &[Ballot<'_>]) -> VoteOutcome {
     let majority = ballots.iter().filter(|ballot| ballot.counts()).count() / 2 + 1;
     let votes = |verdict: Verdict| ballots.iter().filter(|ballot| ballot.counts() && ballot.vote() == Some(verdict)).count();
@@ -166,14 +169,16 @@ pub fn decide(ballots: &[Ballot<'_>]) -> VoteOutcome {
 }
 
 impl Ballot<'_> {
-    /// Whether its observer is one of those of which a majority decides. One that says that it cannot ask is none, and neither is the server's own agent. One
-    /// that is not heard is one without a vote, whatever it said last: who is cut off may have said so on its way out.
+    /// Returns true if this ballot counts toward the total. The server's own agent and observers
+    /// that cannot run the check do not. An unreachable observer always counts, since its last
+    /// report may have been "no route" just before it was cut off.
     pub fn counts(&self) -> bool {
         let cannot_ask = self.fresh && self.observation.as_ref().is_some_and(|said| said.seen == Finding::Unable);
         !self.is_own && !cannot_ask
     }
 
-    /// The verdict that it is for; `None` from an observer that is not heard, cannot probe, runs late, or has found nothing yet.
+    /// The verdict voted for. `None` if the observer is unreachable, unable, late or has no result
+    /// yet.
     pub fn vote(&self) -> Option<Verdict> {
         let observation = self.observation.as_ref().filter(|_| self.fresh)?;
         match observation.seen {

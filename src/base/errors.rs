@@ -1,6 +1,6 @@
-//! Errors as one line of text, with all their causes.
+//! Formats an error and its causes as one line.
 
-/// An error with all its sources: `what: why: why that`.
+/// Formats an error with its source chain: `error: cause: root cause`.
 pub fn with_sources(error: &dyn std::error::Error) -> String {
     std::iter::successors(Some(error), |error| error.source()).map(ToString::to_string).collect::<Vec<_>>().join(": ")
 }
@@ -15,7 +15,7 @@ mod tests {
     struct Unread(#[source] io::Error);
 
     #[test]
-    fn every_cause_is_told_behind_what_it_caused() {
+    fn causes_follow_the_error() {
         let error = Unread(io::Error::other("no such disk"));
         assert_eq!(with_sources(&error), "cannot read a.toml: no such disk");
     }

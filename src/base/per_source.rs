@@ -1,18 +1,18 @@
-//! How many things each source has at a time: each source has a share, so that none keeps the others out.
+//! Limits concurrent use per source, so that one source cannot starve the others.
 
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-/// Counts by source. Clones share them; a source that has nothing takes no memory.
+/// Usage counts by source, shared between clones. Idle sources take no memory.
 #[derive(Clone, Debug)]
 pub struct PerSource<K> {
     counts: Arc<Mutex<BTreeMap<K, usize>>>,
     most: usize,
 }
 
-/// One thing of one source; given back when it is dropped.
+/// One unit of a source's quota, released on drop.
 #[derive(Debug)]
 pub struct Share<K: Ord> {
     counts: Arc<Mutex<BTreeMap<K, usize>>>,
@@ -20,12 +20,12 @@ pub struct Share<K: Ord> {
 }
 
 impl<K: Ord + Copy> PerSource<K> {
-    /// At most `most` for each source.
+    /// Allows each source `limit` permits at a time.
     pub fn new(most: usize) -> Self {
         Self { counts: Arc::default(), most }
     }
 
-    /// One more for this source, unless it has its share.
+    /// Takes a permit, unless the source is at its limit.
     pub fn take(&self, source: K) -> Option<Share<K>> {
         let mut counts = lock(&self.counts);
         let count = counts.get(&source).copied().unwrap_or_default();
@@ -36,7 +36,7 @@ impl<K: Ord + Copy> PerSource<K> {
         Some(Share { counts: self.counts.clone(), source })
     }
 
-    /// Sources that have something.
+    /// The number of sources that hold a permit.
     #[cfg(test)]
     pub fn sources(&self) -> usize {
         lock(&self.counts).len()
@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_source_has_its_share_and_gives_it_back() {
+    fn permits_are_limited_and_released_on_drop() {
         let per_source = PerSource::new(2);
         let first = per_source.take(1);
         let second = per_source.take(1);

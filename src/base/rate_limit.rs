@@ -1,16 +1,17 @@
-//! How often one source address may fail before it is not heard for a while. Pure; bounded memory whatever knocks.
+//! Rate limits failed attempts per source address, in bounded memory.
 
 use crate::clock::BootInstant;
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
-/// Failures at once that cost nothing: a person who mistypes, a script that tries again.
+/// Failures allowed in a burst, enough for a typo or a retrying script.
 const BURST: u32 = 10;
-/// After these, one more is forgiven each time this has passed.
+/// After the burst, one more failure is allowed per interval.
 const FORGIVEN_EVERY: Duration = Duration::from_secs(3);
-/// Sources that are remembered; beyond, those that failed least are forgotten.
+/// Maximum number of tracked sources. Those with the fewest failures are evicted first.
 const SOURCES: usize = 1024;
 
-/// A bucket that fills by one with every failure and leaks one every [`FORGIVEN_EVERY`]: the moment when it will be empty says it all.
+/// A leaky bucket that gains one per failure and loses one every [`LEAK_INTERVAL`]. The time at
+/// which it will be empty is its whole state.
 #[derive(Clone, Copy, Debug)]
 struct Bucket {
     empty_at: BootInstant,
@@ -24,19 +25,20 @@ impl Bucket {
     }
 }
 
-/// Failures by source, each the address that its machine stands for (`host.rs`).
+/// Failure counts, keyed by host address (see `host`).
 #[derive(Debug, Default)]
 pub struct RateLimit {
     sources: BTreeMap<IpAddr, Bucket>,
 }
 
 impl RateLimit {
-    /// How long this source must wait; `None`: it is heard.
+    /// The time for which this source is blocked, if it is.
     pub fn wait(&self, source: IpAddr, now: BootInstant) -> Option<Duration> {
         self.sources.get(&source).and_then(|bucket| bucket.wait(now))
     }
 
-    /// This source failed. Gives whether it was still to be heard: such failures are logged, others are too many to be.
+    /// Records a failure. Returns false if the source was already blocked, in which case the
+    /// failure should not be logged.
     pub fn failed(&mut self, source: IpAddr, now: BootInstant) -> bool {
         self.make_room(now);
         let bucket = self.sources.entry(source).or_insert(Bucket { empty_at: now });
@@ -68,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn a_burst_of_failures_shuts_the_door_for_that_source_only_and_time_opens_it() {
+    fn burst_of_failures_blocks_only_that_source() {
         let mut limit = RateLimit::default();
         let (bad, good) = (IpAddr::from([192, 0, 2, 1]), IpAddr::from([192, 0, 2, 2]));
         for n in 0..BURST {
@@ -76,16 +78,16 @@ mod tests {
             assert!(limit.failed(bad, at(100)));
         }
         assert_eq!(limit.wait(bad, at(100)), Some(FORGIVEN_EVERY));
-        assert!(!limit.failed(bad, at(100)), "nothing more is logged");
+        assert!(!limit.failed(bad, at(100)), "further failures are not logged");
         assert_eq!(limit.wait(good, at(100)), None);
         assert_eq!(limit.wait(bad, at(103)), None);
         assert!(limit.failed(bad, at(103)));
-        assert_eq!(limit.wait(bad, at(103)), Some(FORGIVEN_EVERY), "one was forgiven, one came");
+        assert_eq!(limit.wait(bad, at(103)), Some(FORGIVEN_EVERY), "one failure leaked, one was added");
         assert_eq!(limit.wait(bad, at(103 + 3 * u64::from(BURST))), None);
     }
 
     #[test]
-    fn the_whole_internet_takes_no_more_room_than_a_village() {
+    fn many_sources_use_bounded_memory() {
         let mut limit = RateLimit::default();
         let stubborn = IpAddr::from([192, 0, 2, 1]);
         for _ in 0..BURST {
@@ -95,6 +97,6 @@ mod tests {
             limit.failed(IpAddr::from((0x0a00_0000 + n).to_be_bytes()), at(2));
         }
         assert!(limit.sources.len() <= SOURCES);
-        assert!(limit.wait(stubborn, at(2)).is_some(), "who failed most is not forgotten first");
+        assert!(limit.wait(stubborn, at(2)).is_some(), "the worst source is not evicted first");
     }
 }

@@ -1,4 +1,4 @@
-//! A value that its owners share until one of them changes it.
+//! A copy-on-write value.
 
 use serde::{Deserialize, Serialize};
 use std::{
@@ -6,14 +6,14 @@ use std::{
     sync::Arc,
 };
 
-/// A value that is cheap to clone: clones share it, and who changes one gets a copy of its own first. Two that share are equal without a look at them,
-/// so that what is the same in an old and a new state costs nothing to compare. Written and read as the value itself.
+/// A copy-on-write value that is cheap to clone. Clones compare equal by pointer, so the unchanged
+/// parts of an old and a new state cost nothing to compare. Serialized as the inner value.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Shared<T>(Arc<T>);
 
 impl<T> Shared<T> {
-    /// Whether both are the same value in memory. `false` says nothing.
+    /// Pointer equality. Values may be equal even if this is false.
     pub fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_changes_a_clone_leaves_the_others_as_they_are() {
+    fn mutation_leaves_other_clones_unchanged() {
         let one = Shared::from(vec![1]);
         let mut other = one.clone();
         assert!(other.is_same(&one) && other == one);
@@ -72,6 +72,6 @@ mod tests {
         assert_eq!((&*one, &*other), (&vec![1], &vec![1, 2]));
         assert!(!other.is_same(&one) && other != one);
         other.pop();
-        assert!(!other.is_same(&one) && other == one, "equal, and not the same");
+        assert!(!other.is_same(&one) && other == one, "equal, but no longer shared");
     }
 }

@@ -1,4 +1,4 @@
-//! Which targets this node observes, and which of them other observers find suspect or down.
+//! Derives this node's check assignments, and the alarms that other observers have raised.
 
 use super::{
     in_path::{InPath, ServerInPath},
@@ -19,43 +19,41 @@ use std::{
     time::Duration,
 };
 
-/// One target to observe, by its first check.
+/// A target to observe, described by its first check.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Assignment {
     /// The address to probe.
     pub address: SocketAddr,
-    /// See [`asked`](crate::verdict::asked): that of all checks of the target, and in `further` that of each.
+    /// The combined fingerprint of the target's checks. Entries of `further` have their own.
     pub fingerprint: u32,
-    /// How to probe it, and how often. Targets with the same check in the rules share it.
+    /// The check's settings, shared between targets with the same check.
     pub check: Shared<Check>,
-    /// This node's position among the observers in the order of their names, from 0.
+    /// This node's zero-based position among the observers, sorted by name.
     pub position: usize,
-    /// How many observers there are.
     pub of: usize,
     /// The member that the server runs on.
     pub node: Option<NodeName>,
-    /// What it is asked for besides.
+    /// The in-path check that follows a passing probe.
     pub in_path: Option<ServerInPath>,
-    /// The server's weight in the rules, which matters where it has several checks.
+    /// The configured weight. Only used when the server has several checks.
     pub weight: Weight,
-    /// The target's other checks; these have none themselves.
+    /// The target's other checks. Their own `further` is empty.
     pub further: Vec<Shared<Self>>,
 }
 
-/// What a node observes. A target's observer shares its assignment.
+/// This node's assignments. Each is shared with the target's `Observer`.
 pub type Assignments = BTreeMap<Target, Shared<Assignment>>;
 
 /// One check of a target.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct TargetCheck {
-    /// The target.
     pub target: Target,
-    /// Its place among the target's checks, from 0.
+    /// Zero-based position among the target's checks.
     pub nth: usize,
 }
 
 impl Assignment {
-    /// Each check of the target.
+    /// Iterates over all checks of the target.
     pub fn each(of: &Shared<Self>) -> impl Iterator<Item = &Shared<Self>> {
         std::iter::once(of).chain(&of.further)
     }
@@ -64,32 +62,32 @@ impl Assignment {
     }
 }
 
-/// Another observer finds a target suspect or down. An alarm has an effect once: the same alarm seen again has none.
+/// Another observer finds a target suspect or down. Each alarm triggers one probe, however often it
+/// is seen.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Alarm {
-    /// That observer.
     pub observer: NodeName,
-    /// Since when, by that observer's clock.
+    /// Time of the state change, on that observer's clock.
     pub since_unix_ms: u64,
 }
 
-/// All that the checks depend on.
+/// All inputs of the health task.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct HealthInputs {
     /// The targets to observe.
     pub assignments: Arc<Assignments>,
-    /// What other observers find suspect or down, see [`peer_alarms`].
+    /// See [`peer_alarms`].
     pub peer_alarms: BTreeMap<Target, BTreeSet<Alarm>>,
-    /// The members that were heard and are not heard any more.
+    /// Members that were reachable and no longer are.
     pub silent: BTreeSet<NodeName>,
-    /// What each node's agent says of its VIPs.
+    /// The VIP readiness that each node's agent reports.
     pub in_place: Arc<BTreeMap<NodeName, VipsReady>>,
-    /// VIP groups, each with a node that holds it.
+    /// Pairs of VIP group and holder.
     pub held: BTreeSet<(VipName, NodeName)>,
 }
 
 impl HealthInputs {
-    /// How a check of a target is to be made; `None`: it is not any more.
+    /// Looks up the assignment of a check. `None` if it is no longer assigned.
     pub(super) fn assigned(&self, check: &TargetCheck) -> Option<&Shared<Assignment>> {
         Assignment::each(self.assignments.get(&check.target)?).nth(check.nth)
     }
@@ -97,7 +95,7 @@ impl HealthInputs {
 
 /// The targets that `me` observes.
 pub fn assignments(me: &NodeName, state: &ClusterState, observers: &TargetObservers) -> Assignments {
-    // Those made so far, by where in `state` they are: most servers have the check of their service.
+    // Deduplicate checks by their address in `state`: most servers use their service's check.
     let mut checks = BTreeMap::<*const Check, Shared<Check>>::new();
     let mut in_paths = BTreeMap::<InPath, Shared<InPath>>::new();
     state
@@ -121,14 +119,15 @@ pub fn assignments(me: &NodeName, state: &ClusterState, observers: &TargetObserv
                 further: Vec::new(),
             });
             let (first, further) = (each.next()?, each.map(Shared::from).collect::<Vec<_>>());
-            // One check alone is not made anew for another weight.
+            // With a single check, a weight change must not restart the observer.
             let weight = if further.is_empty() { Weight(0) } else { server.weight };
             Some((target, Assignment { fingerprint: chosen.asked, weight, further, ..first }.into()))
         })
         .collect()
 }
 
-/// The targets of this node that other live observers find suspect or down. An observation of a former address or check is no alarm.
+/// The alarms of other live observers for this node's targets. Observations of an outdated address
+/// or check are ignored.
 pub fn peer_alarms(me: &NodeName, heard: &ObserverReports<'_>, assignments: &Assignments) -> BTreeMap<Target, BTreeSet<Alarm>> {
     let mut alarms: BTreeMap<Target, BTreeSet<Alarm>> = BTreeMap::new();
     for (observer, report) in heard.iter().filter(|(observer, report)| **observer != me && report.live) {
@@ -208,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn each_observer_has_a_place_of_its_own_and_none_observes_itself() {
+    fn observers_get_distinct_positions_and_skip_themselves() {
         assert_eq!(assigned("d1"), ["web/r1 at 10.0.0.2:8080: 0 of 3", "web/r2 at 10.0.0.3:8080: 0 of 3"]);
         assert_eq!(assigned("d2"), ["web/r1 at 10.0.0.2:8080: 1 of 3", "web/r2 at 10.0.0.3:8080: 1 of 3"]);
         assert_eq!(assigned("r1"), ["web/r2 at 10.0.0.3:8080: 2 of 3"]);
@@ -216,21 +215,21 @@ mod tests {
     }
 
     #[test]
-    fn servers_that_are_asked_for_the_same_vips_share_that() {
+    fn identical_in_path_checks_are_shared() {
         let mut state = fixture::cluster();
         let asked = |state: &ClusterState| {
             let all = assignments(&node("d1"), state, &observers_of_targets(state, &everybody(state)));
             ["r1", "r2"].map(|server| all[&fixture::target("http", server)].in_path.clone().unwrap())
         };
         let [(_, r1), (_, r2)] = asked(&state);
-        assert_ne!(r1, r2, "each has an agent that says whether the VIP is in place");
+        assert_ne!(r1, r2, "each server has its own agent");
         ["r1", "r2"].into_iter().for_each(|server| fixture::server_of(&mut state.rules, server).agentless = true);
         let [(r1, of_r1), (r2, of_r2)] = asked(&state);
         assert!(r1 != r2 && of_r1.is_same(&of_r2));
     }
 
     #[test]
-    fn alarms_are_fresh_bad_news_from_others_about_what_is_asked_here() {
+    fn alarms_need_a_live_peer_and_the_current_check() {
         let (me, other) = (node("d1"), node("d2"));
         let state = state();
         let mine = assignments(&me, &state, &observers_of_targets(&state, &everybody(&state)));

@@ -1,4 +1,4 @@
-//! When observers are due. Pure.
+//! A priority queue of observer deadlines.
 
 use super::assign::TargetCheck;
 use crate::clock::BootInstant;
@@ -7,34 +7,32 @@ use std::{
     collections::{BinaryHeap, binary_heap::PeekMut},
 };
 
-/// Deadlines, each with the check whose observer has it, in one piece of memory: the nodes of a tree that changes with each probe end up all over the heap.
+/// A binary heap of deadlines. Unlike a tree, it does not fragment memory as it changes.
 ///
-/// A deadline that its observer no longer has stays until it comes. The observer knows that it is not due then.
+/// Superseded deadlines stay queued until they expire; the observer ignores them then.
 #[derive(Debug, Default)]
 pub(super) struct Deadlines(BinaryHeap<Reverse<(BootInstant, TargetCheck)>>);
 
 impl Deadlines {
-    /// These, and no former ones.
     pub(super) fn of(all: impl Iterator<Item = (BootInstant, TargetCheck)>) -> Self {
         Self(all.map(Reverse).collect())
     }
 
-    /// Takes one in.
     pub(super) fn add(&mut self, at: BootInstant, asked: TargetCheck) {
         self.0.push(Reverse((at, asked)));
     }
 
-    /// Whether most are former ones, where there are so many observers.
+    /// Returns true if most entries are superseded, given the number of observers.
     pub(super) fn are_mostly_former(&self, observers: usize) -> bool {
         self.0.len() > 2 * observers
     }
 
-    /// The next one.
+    /// The earliest deadline.
     pub(super) fn next(&self) -> Option<BootInstant> {
         self.0.peek().map(|Reverse((at, _))| *at)
     }
 
-    /// Takes out the next one, if it has come.
+    /// Pops the earliest deadline if it has expired.
     pub(super) fn take_due(&mut self, now: BootInstant) -> Option<TargetCheck> {
         let Reverse((_, asked)) = PeekMut::pop(self.0.peek_mut().filter(|next| next.0.0 <= now)?);
         Some(asked)
@@ -48,7 +46,7 @@ mod tests {
     use std::{iter::from_fn, time::Duration};
 
     #[test]
-    fn those_that_have_come_are_taken_out_in_order_and_the_others_stay() {
+    fn expired_deadlines_are_popped_in_order() {
         let at = |second| BootInstant::from_boot(Duration::from_secs(second));
         let asked = |server| TargetCheck { target: target("http", server), nth: 0 };
         let mut deadlines = Deadlines::of([(at(3), asked("r1")), (at(2), asked("r2"))].into_iter());

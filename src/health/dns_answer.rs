@@ -2,13 +2,13 @@
 
 use std::net::IpAddr;
 
-/// Whether the data of a record of type `kind` is the wanted one, however that is spelled.
+/// Returns true if the data of a record of type `kind` equals `wanted`, however it is spelled.
 pub fn is_same(kind: &str, record: &str, wanted: &str) -> bool {
     if let (Ok(record), Ok(wanted)) = (record.parse::<IpAddr>(), wanted.trim().parse::<IpAddr>()) {
         return record == wanted;
     }
     let (fields, wanted_fields) = (fields(record), fields(wanted));
-    // A long text comes in several strings, which clients join.
+    // A long TXT record has several strings, which clients join.
     let text = fields.concat();
     if kind == "TXT" && (text.eq_ignore_ascii_case(wanted.as_bytes()) || wanted_fields == [text]) {
         return true;

@@ -1,5 +1,5 @@
-//! Random histories of a server, asked by observers of which less than half lie, are late or are not heard, and some more cannot ask: the verdict is what was so. From
-//! the results of probes to the count of votes the parts are the real ones.
+//! Property test from probe results to the vote count. While fewer than half of the able observers
+//! lie, lag or are cut off, the verdict matches the server's real history.
 
 use super::hysteresis::{Grade, Hysteresis};
 use crate::{
@@ -11,17 +11,18 @@ use std::borrow::Cow;
 
 const FALL: u8 = 2;
 const RISE: u8 = 2;
-/// After so many turns all honest observers have found out. They ask one after the other, so the last sees what was so a turn before.
+/// Rounds until all honest observers agree. They probe in sequence, so the last one is a round
+/// behind.
 const TURNS_TO_KNOW: usize = 3;
 
-/// What is wrong with an observer.
+/// A faulty observer's behaviour.
 #[derive(Clone, Copy, Debug)]
 enum Fault {
-    /// It says what the bits of this number are, one after the other.
+    /// Reports the bits of this number as results.
     Lies(u64),
-    /// It tells what it found so many turns ago.
+    /// Reports results that are this many rounds old.
     IsLate(usize),
-    /// It is heard only now and then, by the bits of this number.
+    /// Is unreachable in the rounds whose bit is set.
     IsCutOff(u64),
 }
 
@@ -29,7 +30,7 @@ fn fault() -> impl Strategy<Value = Fault> {
     prop_oneof![any::<u64>().prop_map(Fault::Lies), (1_usize..20).prop_map(Fault::IsLate), any::<u64>().prop_map(Fault::IsCutOff)]
 }
 
-/// What an observer has found after each turn, of a server that was up or down at each.
+/// An observer's health state after each round, given whether the server was up in each.
 fn findings(history: &[bool], delay: usize) -> Vec<Option<Finding>> {
     let mut state = Hysteresis::default();
     let seen = |turn: usize| if history[turn.saturating_sub(delay)] { Grade::Passed } else { Grade::Failed };
@@ -54,7 +55,7 @@ fn is_set(bits: u64, turn: usize) -> bool {
 
 proptest! {
     #[test]
-    fn no_verdict_is_wrong_while_a_majority_of_the_observers_is_honest(
+    fn honest_majority_gives_correct_verdicts(
         stretches in proptest::collection::vec(1_usize..12, 1..10),
         faults in proptest::collection::vec(fault(), 0..4),
         unable in 0_usize..6,
@@ -81,7 +82,7 @@ proptest! {
             }
             let lately = &history[turn.saturating_sub(TURNS_TO_KNOW)..=turn];
             let is_up = verdict.map(|verdict| verdict == Verdict::Up);
-            prop_assert!(is_up.is_none_or(|is_up| lately.contains(&is_up)), "turn {turn}: {verdict:?}, and it was {lately:?}");
+            prop_assert!(is_up.is_none_or(|is_up| lately.contains(&is_up)), "round {turn}: verdict {verdict:?}, recent history {lately:?}");
             prop_assert!(is_up.is_some() || turn < TURNS_TO_KNOW);
         }
     }

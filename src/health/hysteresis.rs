@@ -1,40 +1,52 @@
-//! Hysteresis: after `fall` failures in a row an observer finds a target down, after `rise` successes in a row up again.
+//! Hysteresis: a target goes down after `fall` consecutive failures, and up again after `rise`
+//! consecutive successes.
 
 use crate::verdict::Finding;
 
 /// The result of one probe.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Grade {
-    /// The server answered as it should.
     Passed,
-    /// The server did not answer as it should.
     Failed,
-    /// This node could not probe just now, for example for want of descriptors or ports. That says nothing of the server.
+    /// This node lacked a resource such as descriptors or ports. Says nothing about the server.
     NotAsked,
-    /// This node cannot probe until an operator changes something on it: the observer has no finding on the server any more.
+    /// This node cannot probe until an operator fixes something on it. The observer withdraws its
+    /// vote.
     Unable,
 }
 
-/// Where an observer is between up and down.
+/// An observer's position between up and down.
+///
+/// ```text
+///              pass             fail
+///  Unknown ──────────▶  Up  ──────────▶ Suspect(n)
+///     │ fail          ▲ ▲ ▲◀─── pass ─────  │
+///     ▼      pass     │ │                   │ n = fall
+///  Doubtful(n) ───────┘ │ m = rise          │
+///     │ n = fall        │                   │
+///     └──────────▶   Down(m)  ◀─────────────┘
+/// ```
+///
+/// A failure in `Down` resets `m`. Any state can become `Unable`, which is left like `Unknown`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Hysteresis {
-    /// No finding yet.
+    /// No result yet.
     #[default]
     Unknown,
-    /// No finding yet; so many probes failed in a row.
+    /// No result yet, after this many consecutive failures.
     Doubtful(u8),
-    /// Up.
     Up,
-    /// Up so far; so many probes failed in a row.
+    /// Still up, after this many consecutive failures.
     Suspect(u8),
-    /// Down; so many probes passed in a row since.
+    /// Down, with this many consecutive successes since.
     Down(u8),
     /// This node cannot probe.
     Unable,
 }
 
 impl Hysteresis {
-    /// The state after one more probe. At the start one probe that passes is enough for up, so that a cluster that starts does not wait for `rise`.
+    /// The state after one more probe. Initially one success is enough for up, so that a starting
+    /// cluster does not wait for `rise`.
     #[must_use]
     pub fn after(self, grade: Grade, fall: u8, rise: u8) -> Self {
         match (self, grade) {
@@ -54,7 +66,7 @@ impl Hysteresis {
         }
     }
 
-    /// The finding that is published; `None` before the first one.
+    /// The state to publish, or `None` if there is no result yet.
     pub const fn seen(self) -> Option<Finding> {
         match self {
             Hysteresis::Unknown | Hysteresis::Doubtful(_) => None,
@@ -65,7 +77,8 @@ impl Hysteresis {
         }
     }
 
-    /// Whether the next probe does not wait for its turn, because a finding depends on it.
+    /// Returns true while a failure awaits confirmation. The next probe then follows after `retry`
+    /// instead of waiting for its slot.
     pub const fn in_a_hurry(self) -> bool {
         match self {
             Hysteresis::Doubtful(_) | Hysteresis::Suspect(_) => true,
@@ -83,7 +96,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// One letter a probe: `+` passed, `-` failed, `x` unable, `.` not asked.
+    /// One letter per probe: `+` passed, `-` failed, `x` unable, `.` skipped.
     fn grade(letter: char) -> Grade {
         match letter {
             '+' => Grade::Passed,
@@ -98,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn rows_of_probes_are_judged() {
+    fn probe_sequences_give_expected_states() {
         use Finding::{Down, Suspect, Unable, Up};
         for (probes, fall, rise, seen) in [
             ("", 3, 2, None),
@@ -129,7 +142,8 @@ mod tests {
         }
     }
 
-    /// Looks at the whole row each time: up or down is whichever row was completed last. Nothing before an `x` counts.
+    /// Reference model that rescans the whole sequence: the last completed run decides. Probes
+    /// before an `x` do not count.
     fn twin(probes: &str, fall: usize, rise: usize) -> Option<Finding> {
         let asked: Vec<char> = probes.rsplit('x').next().unwrap_or("").chars().filter(|letter| *letter != '.').collect();
         if probes.contains('x') && asked.is_empty() {
@@ -151,7 +165,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn findings_are_those_of_the_dumb_twin(
+        fn hysteresis_matches_reference_model(
             probes in prop::collection::vec(0_usize..4, 0..21), fall in 1_u8..5, rise in 1_u8..5,
         ) {
             let probes: String = probes.into_iter().map(|letter| ['+', '.', 'x', '-'][letter]).collect();

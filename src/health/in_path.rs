@@ -1,4 +1,5 @@
-//! Whether a server answers for the VIP, beside what the check asks at the server's own address, or whether its answers come back where the director translates them. Pure.
+//! The in-path check: after a passing probe, verifies that the server also responds on the VIP, or
+//! that its NAT responses return through the director.
 
 use crate::{
     base::shared::Shared,
@@ -14,30 +15,34 @@ use std::{
     time::Duration,
 };
 
-/// The kernel answers for the VIP in no more time than the check took, which was one exchange at least. Four times that are allowed.
+/// The probe took at least one round trip, so the server's kernel should respond on the VIP within
+/// that time. Allow this multiple of it.
 const TIMES: u32 = 4;
-/// Shorter than this no answer is waited for: machines stand still for a moment now and then.
+/// Minimum timeout, since machines pause briefly now and then.
 const SHORTEST: Duration = Duration::from_millis(150);
-/// A server's own address, and what it is asked for besides.
+/// A server's own address and its in-path check.
 pub type ServerInPath = (IpAddr, Shared<InPath>);
 
-/// What a server is asked for besides. It is the same for most servers of a service, which share it.
+/// The in-path check of a server. Most servers of a service share one.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct InPath {
-    /// How its packets reach it.
     pub forward: ForwardMethod,
-    /// What it is asked for, of each VIP. Where packets are translated, it is asked for itself.
+    /// One destination per VIP. With NAT, the destination is the server itself.
     pub vips: Vec<AskedFor>,
-    /// The check finds a process that listens at the same port of the server's own address: one that refuses connections to the VIP is a fault.
+    /// True if the health check connects to the same port at the server's own address. A refused
+    /// connection to the VIP is then a failure.
     pub must_listen: bool,
-    /// The group of the VIPs, and the member whose agent says whether they are in place there; `None`: the server has no agent.
+    /// The VIP group, and the member that reports whether the VIPs are configured on the server.
+    /// `None` for an agentless server.
     pub word: Option<(VipName, NodeName)>,
-    /// The group of the VIPs and this node, where answers come back to whoever holds it; `None`: they come to whoever asks.
+    /// With NAT, the VIP group and this node: responses return to the holder only. `None` if they
+    /// return to any sender.
     pub returns_to: Option<(VipName, NodeName)>,
 }
 
 impl InPath {
-    /// As `me` asks it. `None` where the check alone says all: answers find back by themselves, or the cluster file has it so.
+    /// The in-path check that `me` runs. `None` if it is turned off or unnecessary, as with source
+    /// NAT.
     pub fn of(me: &NodeName, state: &ClusterState, service: &Service, server: &RealServer, check: &Check) -> Option<Self> {
         let vips = asked_for(state, service, server);
         let port = match vips.first().filter(|_| !check.source.leaves_out_vip)? {
@@ -55,8 +60,9 @@ impl InPath {
         })
     }
 
-    /// Whether clients' packets are on their way to the server, and this node would hear its answer. Before its agent has put the VIP in place they are not, nor when it has
-    /// taken it away. A director that holds the VIP and is a server too would pass the question on like one of a client.
+    /// Returns true if the check can run now: the server's agent has configured the VIP, and
+    /// responses would reach this node. A server that holds the VIP as a director is skipped, since
+    /// it would forward the probe like a client's packet.
     pub fn is_open(&self, in_place: &BTreeMap<NodeName, VipsReady>, held: &BTreeSet<(VipName, NodeName)>) -> bool {
         let is_heard = self.returns_to.as_ref().is_none_or(|own| held.contains(own));
         let is_served = |word: &(VipName, NodeName)| {
@@ -66,23 +72,26 @@ impl InPath {
         is_heard && self.word.as_ref().is_none_or(is_served)
     }
 
-    /// How long an answer is waited for after a check that took so long, and was given `timeout`.
+    /// The response timeout after a probe that took `took` and has the given `timeout`.
     pub fn patience(took: Duration, timeout: Duration) -> Duration {
         (took * TIMES).max(SHORTEST).min(timeout)
     }
 
-    /// All questions to `server`: those of [`InPath::vips`], and where one is for an echo, another one for an echo from its own address.
+    /// All destinations to probe on `server`: [`InPath::vips`], plus a ping of its own address if
+    /// any of those is a ping.
     pub fn questions(&self, server: IpAddr) -> Vec<AskedFor> {
         let is_echo = |asked: &AskedFor| matches!(asked, AskedFor::Echo(_));
         let own = self.vips.iter().any(is_echo).then_some(AskedFor::Echo(server));
         self.vips.iter().copied().chain(own).collect()
     }
 
-    /// What is wrong, by what was heard of each of the [`InPath::questions`] after a check that has passed.
+    /// Evaluates the replies to [`InPath::destinations`] and returns the failure, if any.
     ///
-    /// A VIP that is new in its group is on no server yet where people put it there: before the first one has it, those that answer for another one stay in.
+    /// A newly added VIP may not be configured on any agentless server yet. Until one server
+    /// responds on it, servers that respond on another VIP stay in rotation.
     ///
-    /// Many firewalls drop pings. So their silence counts only where some server has answered one for this VIP, and where this one answers them at its own address.
+    /// Many firewalls drop pings. A missing ping reply therefore counts only if some server has
+    /// replied for this VIP, and this server replies at its own address.
     pub fn fault(&self, heard: &[Heard]) -> Option<Reason> {
         if self.returns_to.is_some() {
             return matches!(heard, [Heard::Silence { .. }]).then(|| Cause::NoReturnPath.into());
@@ -92,13 +101,13 @@ impl InPath {
         let by = by(self.forward);
         let fault = self.vips.iter().zip(heard).find_map(|(asked, heard)| match (asked, heard) {
             (AskedFor::Connection(vip), Heard::Silence { others_answer }) if *others_answer || !answers => {
-                Some(format!("no answer for {vip} {by} (no VIP? firewall?)"))
+                Some(format!("no response on {vip} {by} (VIP missing? firewall?)"))
             }
             (AskedFor::Connection(vip), Heard::Refused) if self.must_listen => {
-                Some(format!("connection to {vip} refused, though not at its own address"))
+                Some(format!("connection to {vip} refused, but accepted on the server's own address"))
             }
             (AskedFor::Echo(vip), Heard::Silence { others_answer: true }) if answers_pings => {
-                Some(format!("no answer to pings of {vip} {by}, though at its own address (no VIP? firewall?)"))
+                Some(format!("no ping reply on {vip} {by}, but on the server's own address (VIP missing? firewall?)"))
             }
             (
                 AskedFor::Connection(_) | AskedFor::Echo(_),
@@ -125,14 +134,14 @@ mod tests {
     }
 
     #[test]
-    fn a_server_is_asked_for_the_vip_where_it_has_it_and_the_cluster_file_says_nothing_else() {
+    fn in_path_check_follows_forwarding_and_config() {
         let mut state = cluster();
         let asked = of(&state, "r1").unwrap();
         let to = AskedFor::Connection("192.0.2.100:80".parse().unwrap());
         assert_eq!((asked.vips.as_slice(), asked.must_listen), (&[to][..], true));
         assert_eq!(asked.questions(R1), [to]);
         service(&mut state.rules).check.as_mut().unwrap().port = Some(8080);
-        assert!(!of(&state, "r1").unwrap().must_listen, "another port says nothing of this one");
+        assert!(!of(&state, "r1").unwrap().must_listen, "the check uses another port");
         server_of(&mut state.rules, "r2").forward = ForwardMethod::SourceNat;
         assert_eq!(of(&state, "r2"), None);
         service(&mut state.rules).check.as_mut().unwrap().source.leaves_out_vip = true;
@@ -140,13 +149,13 @@ mod tests {
     }
 
     #[test]
-    fn silence_is_a_fault_and_a_refusal_where_the_check_finds_a_process() {
+    fn silence_and_unexpected_refusal_fail() {
         let mut state = cluster();
         let of_tcp = of(&state, "r1").unwrap();
         service(&mut state.rules).check = Some(Check::of(CheckKind::Ping));
         let of_ping = of(&state, "r1").unwrap();
-        let silence = "no answer for 192.0.2.100:80 by direct routing (no VIP? firewall?)";
-        let refused = "connection to 192.0.2.100:80 refused, though not at its own address";
+        let silence = "no response on 192.0.2.100:80 by direct routing (VIP missing? firewall?)";
+        let refused = "connection to 192.0.2.100:80 refused, but accepted on the server's own address";
         let silent = |others_answer| Heard::Silence { others_answer };
         let mut of_two = of_tcp.clone();
         of_two.vips.insert(0, AskedFor::Connection("192.0.2.99:80".parse().unwrap()));
@@ -165,14 +174,14 @@ mod tests {
     }
 
     #[test]
-    fn where_there_is_no_tcp_the_silence_of_a_server_that_answers_pings_is_a_fault() {
+    fn missing_ping_reply_fails_only_if_pings_work() {
         let mut state = cluster();
         service(&mut state.rules).listener = Listener::Ports(Protocol::Udp, Ports::one(53));
         let asked = of(&state, "r1").unwrap();
         let (vip, own) = (AskedFor::Echo("192.0.2.100".parse().unwrap()), AskedFor::Echo("192.0.2.21".parse().unwrap()));
         assert_eq!((asked.questions(R1), asked.must_listen), (vec![vip, own], false));
         let silent = |others_answer| Heard::Silence { others_answer };
-        let silence = "no answer to pings of 192.0.2.100 by direct routing, though at its own address (no VIP? firewall?)";
+        let silence = "no ping reply on 192.0.2.100 by direct routing, but on the server's own address (VIP missing? firewall?)";
         for (heard, fault) in [
             ([Heard::Open, Heard::Open], None),
             ([silent(true), Heard::Open], Some(silence)),
@@ -188,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_with_an_agent_is_asked_while_its_vip_is_in_place_and_not_held_there() {
+    fn check_waits_for_the_vip_and_skips_the_holder() {
         let mut state = cluster();
         let (vip, r1) = (name::<VipName>("front"), name::<NodeName>("r1"));
         let says = |word: Result<(), String>| BTreeMap::from([(r1.clone(), VipsReady::from([(vip.clone(), word)]))]);
@@ -197,13 +206,13 @@ mod tests {
         let asked = of(&state, "r1").unwrap();
         assert!(asked.is_open(&ready, &BTreeSet::new()));
         assert!(!asked.is_open(&ready, &held) && !asked.is_open(&leaving, &BTreeSet::new()));
-        assert!(!asked.is_open(&BTreeMap::new(), &BTreeSet::new()), "its agent has not said anything yet");
+        assert!(!asked.is_open(&BTreeMap::new(), &BTreeSet::new()), "its agent has not reported yet");
         server_of(&mut state.rules, "r1").agentless = true;
         assert!(of(&state, "r1").unwrap().is_open(&BTreeMap::new(), &BTreeSet::new()));
     }
 
     #[test]
-    fn the_holder_asks_a_translated_server_at_its_own_port_whether_its_answers_come_back() {
+    fn holder_checks_nat_return_path() {
         let mut state = cluster();
         let r1 = server_of(&mut state.rules, "r1");
         (r1.forward, r1.port, r1.agentless) = (ForwardMethod::Nat, Some(8080), true);
@@ -215,11 +224,11 @@ mod tests {
         assert_eq!(fault(Heard::Silence { others_answer: false }), Some(Cause::NoReturnPath.into()));
         assert_eq!([fault(Heard::Open), fault(Heard::Refused), fault(Heard::Unknown)], [None, None, None]);
         service(&mut state.rules).listener = Listener::Ports(Protocol::Udp, Ports::one(53));
-        assert_eq!(of(&state, "r1"), None, "an echo does not take the way of the service's answers");
+        assert_eq!(of(&state, "r1"), None, "a ping reply does not follow the service's return path");
     }
 
     #[test]
-    fn patience_grows_with_the_distance_and_never_exceeds_the_timeout() {
+    fn timeout_scales_with_probe_time_within_bounds() {
         let patience = |took, timeout| InPath::patience(Duration::from_millis(took), Duration::from_millis(timeout)).as_millis();
         assert_eq!([patience(1, 500), patience(60, 500), patience(400, 500), patience(1, 100)], [150, 240, 500, 100]);
     }

@@ -1,7 +1,7 @@
-//! What this node tells in a bit of what it finds, and what in words. Pure.
+//! Splits observations into a bitmap of healthy servers and full records for the rest.
 //!
-//! That a server is up is what everybody expects, and takes a bit. Everything else has a reason, and an age that sets off alarms: it takes words. A target that has
-//! not been asked yet has neither, and one that is asked anew by another check has none of the former one.
+//! "Up" is the common case and takes one bit. Other states need their reason, and their age for
+//! alarms. A target without a result for its current check is in neither part.
 
 use crate::{
     rules::Target,
@@ -9,7 +9,8 @@ use crate::{
 };
 use std::collections::BTreeMap;
 
-/// Divides what is found into words and bits. What has no place in the numbering takes words.
+/// Splits observations into full records and a bitmap. Targets missing from the index keep their
+/// full record.
 pub fn in_short(
     found: impl IntoIterator<Item = (Target, Observation)>,
     numbering: &Numbering,
@@ -39,20 +40,20 @@ mod tests {
     };
     use std::collections::BTreeSet;
 
-    /// What a node finds of r1 or r2 as these rules have it asked.
+    /// An observation of r1 or r2 with the fingerprint of this configuration.
     fn found(state: &ClusterState, server: &str, seen: Finding) -> (Target, Observation) {
         let (target, service) = (target("http", server), &state.rules.services[&name("http")]);
         let fingerprint = asked_if_checked(service, &service.servers[&name(server)]);
         (target, Observation { seen, reason: "200 in 1 ms".into(), weight: None, since_unix_ms: 7, fingerprint })
     }
 
-    /// These nodes observe r1, and nobody observes r2.
+    /// Makes these nodes the observers of r1. r2 has none.
     fn observing(state: &ClusterState, names: &[NodeName; 3]) -> TargetObservers {
         let asked = found(state, "r1", Finding::Up).1.fingerprint;
         TargetObservers::from([(target("http", "r1"), ChosenObservers { asked, names: BTreeSet::from(names.clone()).into() })])
     }
 
-    /// What a reader who has these rules makes of what d1, d2 and r2 say of r1: the votes, a letter each.
+    /// The votes of d1, d2 and r2 on r1, one letter each, as read with the reader's configuration.
     fn votes(reader: &ClusterState, told: &(BTreeMap<Target, Observation>, FoundUp)) -> String {
         let (numbering, names) = (Numbering::of(&reader.rules), ["d1", "d2", "r2"].map(name::<NodeName>));
         let report = ObserverReport { live: true, observations: &told.0, found_up: Some((Some(&numbering), &told.1)) };
@@ -68,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn only_servers_that_are_up_and_no_more_take_bits() {
+    fn only_plain_up_results_become_bits() {
         let state = cluster();
         let numbering = Numbering::of(&state.rules);
         let in_words = |found: (Target, Observation)| in_short([found], &numbering).0.len();
@@ -82,43 +83,45 @@ mod tests {
         assert_eq!(
             in_words((target.clone(), Observation { reason: reason.into(), ..up.clone() })),
             1,
-            "its certificate ends soon"
+            "certificate expires soon"
         );
         let reason = Cause::NoReturnPath;
         assert_eq!(
             in_words((target.clone(), Observation { reason: reason.into(), ..up.clone() })),
             1,
-            "its answers do not come back"
+            "no NAT return path"
         );
-        assert_eq!(in_short([(target, up)], &Numbering::default()).0.len(), 1, "no numbering is known yet");
+        assert_eq!(in_short([(target, up)], &Numbering::default()).0.len(), 1, "no index yet");
     }
 
     #[test]
-    fn who_has_not_asked_yet_has_no_vote_whatever_it_says_of_others() {
+    fn missing_result_is_no_vote() {
         let state = cluster();
         let numbering = Numbering::of(&state.rules);
         assert_eq!(votes(&state, &in_short([found(&state, "r1", Finding::Up)], &numbering)), "+++");
         assert_eq!(votes(&state, &in_short([found(&state, "r2", Finding::Up)], &numbering)), "...");
-        // An agent that has just started has found nothing.
+        // An agent that just started has no results.
         assert_eq!(votes(&state, &in_short([], &numbering)), "...");
         assert_eq!(votes(&state, &in_short([found(&state, "r1", Finding::Unable)], &numbering)), "...");
     }
 
     #[test]
-    fn by_other_rules_than_the_speakers_nobody_is_taken_to_agree() {
+    fn bitmap_of_other_configuration_is_no_vote() {
         let state = cluster();
         let told = in_short([found(&state, "r1", Finding::Up)], &Numbering::of(&state.rules));
         let mut moved = state.clone();
         server_of(&mut moved.rules, "r1").port = Some(81);
         assert_eq!(votes(&moved, &told), "...");
-        // What the speaker's numbering does not have comes in words, and is read by whoever has the rules.
+        // A target missing from the sender's index is sent in full, and is readable with the new
+        // configuration.
         let told = in_short([found(&moved, "r1", Finding::Up)], &Numbering::of(&state.rules));
         assert_eq!((votes(&moved, &told), votes(&state, &told)), ("+++".to_owned(), "...".to_owned()));
     }
 
-    /// A director that Raft does not reach has former rules, and hears of servers that are down in words that it can read.
+    /// A director cut off from Raft has an old configuration, so it can read only the full records
+    /// of failures.
     #[test]
-    fn whoever_is_read_only_where_it_finds_servers_down_decides_nothing_alone() {
+    fn unreadable_observer_decides_nothing() {
         let mut state = cluster();
         state.verdicts.clear();
         let mut newer = state.clone();
@@ -135,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn bits_decide_as_words_do() {
+    fn bits_and_full_records_decide_alike() {
         let mut state = cluster();
         state.verdicts.clear();
         let (numbering, names) = (Numbering::of(&state.rules), ["d1", "d2", "r2"].map(name::<NodeName>));

@@ -1,4 +1,5 @@
-//! Probes real servers, as one of several observers, and publishes what it finds. `verdict` decides by the findings of all observers.
+//! Probes real servers as one of several observers and publishes the results. The verdict is
+//! decided from the results of all observers.
 
 pub mod assign;
 mod deadlines;

@@ -18,14 +18,13 @@ pub struct ConditionBoard {
 }
 
 impl ConditionBoard {
-    /// An empty board.
     pub fn new(node: NodeName) -> Self {
         Self { node, posted: watch::Sender::default() }
     }
 
-    /// Replaces the problems of `source`. A problem that was there before keeps its start time.
+    /// Replaces the problems of `source`. A problem that persists keeps its start time.
     ///
-    /// Every changed message is gossiped, so round the figures in it that change all the time.
+    /// Every changed message is gossiped, so round any figures that change constantly.
     pub fn set<P: Problem>(&self, source: &'static str, problems: impl IntoIterator<Item = P>) {
         let now = unix_ms(BootClock.unix_now());
         let mut conditions: Vec<Condition> =
@@ -40,7 +39,6 @@ impl ConditionBoard {
         });
     }
 
-    /// Follows the board.
     pub fn subscribe(&self) -> watch::Receiver<LocalConditions> {
         self.posted.subscribe()
     }
@@ -91,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn unchanged_problems_wake_nobody() {
+    fn unchanged_problems_do_not_notify() {
         let board = ConditionBoard::new("d1".parse().unwrap());
         board.set("table", [Full(90, 1)]);
         let follower = board.subscribe();

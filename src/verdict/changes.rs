@@ -1,4 +1,4 @@
-//! Which committed verdicts change with the present votes.
+//! Computes the verdict changes that follow from the current votes.
 
 use super::{
     Ballot, ChosenObservers, Finding, ObserverReports, TargetObservers, VoteOutcome, decide,
@@ -16,10 +16,10 @@ use std::{
     time::Duration,
 };
 
-/// The verdicts on which a majority now differs from the state. Empty when there is nothing to commit.
+/// Returns the verdicts on which a majority now differs from the committed state.
 ///
-/// Targets without a check have no verdict, and a target without a majority keeps the one it has.
-/// The majority is counted without the `lost` observers.
+/// Unchecked targets have no verdict, and a target without a majority keeps its verdict. The `lost`
+/// observers are not counted.
 pub fn verdict_changes(
     state: &ClusterState,
     heard: &ObserverReports<'_>,
@@ -36,8 +36,9 @@ pub fn verdict_changes(
     })
 }
 
-/// Leaves out the verdicts on servers that are asked something else by the rules of `now`, or nothing. These may be newer than the rules of `before`, by which the
-/// verdicts were worked out, and one on a former address or check would stand until the observers agree on another one.
+/// Drops changes for servers whose check differs between `before`, from which the changes were
+/// computed, and `now`. A verdict on an old address or check would otherwise stand until the
+/// observers agree on a different one.
 pub fn still_asked(mut changes: Vec<VerdictChange>, before: &ClusterState, now: &ClusterState) -> Vec<VerdictChange> {
     if before.revision != now.revision {
         changes.retain(|change| asked_of(before, &change.target) == asked_of(now, &change.target));
@@ -45,7 +46,7 @@ pub fn still_asked(mut changes: Vec<VerdictChange>, before: &ClusterState, now: 
     changes
 }
 
-/// Says since when the new verdicts are what they are: another reason alone makes one no newer.
+/// Sets the start time of each verdict. A change of reason alone keeps the old time.
 pub fn dated(mut changes: Vec<VerdictChange>, state: &ClusterState, unix_now: Duration) -> Vec<VerdictChange> {
     for change in &mut changes {
         let stands = state.verdicts.get(&change.target).filter(|(verdict, _)| *verdict == change.to);
@@ -54,12 +55,15 @@ pub fn dated(mut changes: Vec<VerdictChange>, state: &ClusterState, unix_now: Du
     changes
 }
 
-/// Verdicts that are not committed, with their votes.
+/// Verdicts computed locally from gossip, not committed through Raft.
 pub type HeardVerdicts = Verdicts;
 
-/// What the observers that `me` hears find otherwise than the state has it: for a director to go by while nobody can commit it. More than half of those who
-/// vote are enough; where they are divided, `me` counts. So a director that hears nobody goes by what it finds itself. Nor does an observer count of which `me`
-/// reads only what it finds down: the votes for up that are missing would leave the decision to a few.
+/// Returns the verdicts that differ from the committed ones according to the observers reachable
+/// from `me`. A director uses them while there is no Raft leader.
+///
+/// A majority of the votes cast decides, and `me` breaks ties, so an isolated director uses its own
+/// results. Observers with an unreadable bitmap are ignored: only their down votes would be
+/// visible, and a few of those would decide.
 pub fn heard_verdicts(
     me: &NodeName,
     state: &ClusterState,
@@ -95,14 +99,15 @@ fn changes(
             let mut ballots = cast(state, heard, observers, &target, service, server);
             ballots.extend(own_words.get(&target).cloned());
             let VoteOutcome::Decided(to) = decide(&ballots) else { return None };
-            // The reason of one that is held back is made anew when that is over, also if the server is down then.
+            // A damped server gets a fresh reason when damping ends, even if it is down by then.
             let stands = state.verdicts.get(&target).is_some_and(|(known, why)| *known == to && why.held_back.is_none());
             (!stands).then(|| VerdictChange { target, to, why: summary(to, &ballots).unwrap_or_default().into() })
         })
         .collect()
 }
 
-/// The ballots of a target's observers, by name, and of its own agent if it says anything. Empty for a target that is not in the rules or has no check.
+/// The ballots of a target's observers by name, plus its own agent's self-report if any. Empty for
+/// an unknown or unchecked target.
 pub fn ballots<'a>(
     state: &ClusterState,
     heard: &ObserverReports<'a>,
@@ -117,7 +122,7 @@ pub fn ballots<'a>(
     ballots
 }
 
-/// What the agent of a server's own machine says of it, if it says anything.
+/// The unsolicited report of the agent on the server's own machine, if any.
 fn unasked<'a>(
     state: &ClusterState,
     heard: &ObserverReports<'a>,
@@ -130,11 +135,12 @@ fn unasked<'a>(
     Some(Ballot { is_own: true, observer: own.name.clone(), fresh: true, observation: Some(said) })
 }
 
-/// What agents say against servers of their own nodes, unasked.
+/// All reports by agents that a server on their own node is down.
 fn own_words<'a>(state: &ClusterState, heard: &ObserverReports<'a>, observers: &TargetObservers) -> BTreeMap<Target, Ballot<'a>> {
     let live = heard.iter().filter(|(_, report)| report.live);
     let said = live.flat_map(|(node, report)| report.observations.iter().map(move |(target, said)| (*node, target, said)));
-    // Few nodes speak of targets that they do not observe: whose servers they are need not be looked up for all others.
+    // Nodes rarely report on targets they do not observe, so filter by that before the costlier
+    // lookup of the server's node.
     let unasked = said.filter(|(node, target, said)| {
         let is_meant = |chosen: &ChosenObservers| chosen.asked == said.fingerprint && !chosen.names.contains(*node);
         said.seen == Finding::Down && observers.get(*target).is_some_and(is_meant)

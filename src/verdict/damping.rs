@@ -1,4 +1,5 @@
-//! Keeps a server that goes up and down again and again from being taken in each time: every change costs clients connections. Pure.
+//! Flap damping: delays the return of a server that keeps going up and down, since every removal
+//! costs client connections.
 
 use super::{fingerprint::asked_of, summary::held_back_reason};
 use crate::{
@@ -12,25 +13,27 @@ use std::{
     time::Duration,
 };
 
-/// Changes within this time count.
+/// Verdict changes within this window count as flaps.
 const WINDOW: Duration = Duration::from_secs(60);
-/// For how long a server must have been found up before it is taken in again, by how often its verdict has changed: going out is never held back, so that the number
-/// is odd. The third time it has come back once before, as a server may that is restarted twice.
+/// Required uptime before a server returns, by the number of verdict changes in the window. Removal
+/// is never delayed, so the counts are odd. At three changes the server has already returned once
+/// without delay.
 const STEADY: [(usize, Duration); 3] = [(7, WINDOW), (5, Duration::from_secs(30)), (3, Duration::from_secs(10))];
-/// The reason of a server that is out is looked at again after this time.
+/// Interval at which the reason of a damped server that is down is re-evaluated.
 const RELOOK: Duration = Duration::from_secs(5);
 
-/// When verdicts have changed within the last minute. Every node takes note, so that the next leader knows.
+/// Recent verdict changes. Every node tracks them, so that a new leader has the history.
 #[derive(Debug, Default)]
 pub struct Damping {
     seen: Option<Shared<Verdicts>>,
     revision: u64,
     changes: BTreeMap<Target, Changes>,
-    /// Since when a majority finds servers up that are out.
+    /// Time since which a majority has found each damped server up.
     up_since: BTreeMap<Target, BootInstant>,
 }
 
-/// When the verdict on a server has changed since the same is asked of it. Whoever mends a wrong check wants its servers back at once.
+/// Verdict changes of one server under its current check. Editing the check resets them, so that
+/// fixing a wrong check restores its servers at once.
 #[derive(Debug)]
 struct Changes {
     asked: Option<u32>,
@@ -38,7 +41,7 @@ struct Changes {
 }
 
 impl Damping {
-    /// Takes note of the changes since the last time. A server's first verdict is none.
+    /// Records the verdict changes since the last call. A server's first verdict does not count.
     pub fn note(&mut self, state: &ClusterState, now: BootInstant) {
         if std::mem::replace(&mut self.revision, state.revision) != state.revision {
             self.changes.retain(|target, changes| changes.asked == asked_of(state, target));
@@ -57,7 +60,7 @@ impl Damping {
         });
     }
 
-    /// Whether `change` would take a flapping server back in.
+    /// Returns true if `change` would restore a flapping server.
     pub fn delays(&self, change: &VerdictChange) -> bool {
         change.to == Verdict::Up && self.required_uptime(&change.target).is_some()
     }
@@ -89,7 +92,7 @@ impl Damping {
                 (_, None) => None,
                 (Verdict::Up, Some(_)) if short.contains(&change.target.service) => None,
                 (Verdict::Up, Some(steady)) => Some(*self.up_since.entry(change.target.clone()).or_insert(now) + steady),
-                // It is out already, and its reason would change as often as it does.
+                // Already out of rotation; its reason would otherwise change with every flap.
                 (Verdict::Down, Some(_)) => stands.filter(|(verdict, _)| *verdict == Verdict::Down).map(|_| now + RELOOK),
             };
             let Some(until) = until.filter(|until| *until > now) else {
@@ -116,7 +119,8 @@ mod tests {
     };
     use proptest::prelude::*;
 
-    /// Lets a server be found up or down each second, and returns when its verdict changes. In the second `mended` its check changes.
+    /// Feeds one result per second and returns the verdict changes. The check is edited at second
+    /// `edited_at`.
     fn changes(found: impl Iterator<Item = bool>, mended: Option<u64>) -> Vec<(u64, Verdict)> {
         let (mut damping, mut state) = (Damping::default(), cluster());
         let target = target("http", "r1");
@@ -143,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn one_who_flaps_is_kept_out_until_it_is_steady() {
+    fn flapping_server_stays_out_until_stable() {
         use Verdict::{Down, Up};
         assert_eq!(changes((0..60).map(|second| !(10..20).contains(&second)), None), [(10, Down), (20, Up)]);
         let restarted_twice = changes((0..60).map(|second| !(10..12).contains(&second) && !(20..22).contains(&second)), None);
@@ -153,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn the_reason_tells_for_how_long_a_server_that_is_held_back_must_be_up() {
+    fn reason_states_required_uptime() {
         let (mut damping, mut state) = (Damping::default(), cluster());
         let (target, now) = (target("http", "r1"), BootInstant::from_boot(Duration::from_secs(1000)));
         state.verdicts = BTreeMap::from([(target.clone(), (Verdict::Up, Shared::default()))]).into();
@@ -169,14 +173,14 @@ mod tests {
     }
 
     #[test]
-    fn whose_check_was_mended_is_in_again_at_once() {
+    fn editing_the_check_ends_damping() {
         let changed = changes((0..60).map(|second| second >= 30 || second / 2 % 2 == 0), Some(31));
         assert_eq!(changed.last(), Some(&(31, Verdict::Up)));
     }
 
     proptest! {
         #[test]
-        fn few_changes_a_minute_and_the_last_finding_wins(mut found in prop::collection::vec(any::<bool>(), 1..300), last: bool) {
+        fn changes_are_bounded_and_last_result_wins(mut found in prop::collection::vec(any::<bool>(), 1..300), last: bool) {
             found.extend([last; 130]);
             let changed = changes(found.into_iter(), None);
             prop_assert!(changed.windows(9).all(|some| some[8].0 - some[0].0 >= WINDOW.as_secs()), "{changed:?}");

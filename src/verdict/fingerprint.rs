@@ -1,4 +1,4 @@
-//! The check fingerprint: a number for what exactly is probed, which every agent computes alike.
+//! Check fingerprints: a hash of exactly what is probed, identical on every agent.
 
 use crate::{
     model::{Check, CheckKind, ProbeSource, RealServer, Service},
@@ -13,18 +13,18 @@ pub fn check_address(service: &Service, server: &RealServer, check: &Check) -> S
     SocketAddr::new(address, check.port.unwrap_or(endpoint.port()))
 }
 
-/// A fingerprint of the address, the kind of check and the way there. Interval, timeout, `retry`, `fall` and `rise` are no part of it: an observation
-/// stays valid when only these change.
+/// Hashes the address, the check kind and the probe source. Interval, timeout, `retry`, `fall` and
+/// `rise` are excluded, so changing them keeps observations valid.
 ///
-/// It is made from the text that a cluster file has for the check, without what is as it is by default. So agents of different versions agree on it as long
-/// as both know all keys of the check.
+/// The input is the check's cluster-file text without default values. Agents of different versions
+/// therefore agree as long as both know all keys of the check.
 pub fn check_fingerprint(address: SocketAddr, kind: &CheckKind, source: &ProbeSource) -> u32 {
     let (name, mut keys) = kind.keys();
     source.tell(&mut keys);
     upper_half(stable_hash(format!("{address} {name}{keys}").as_bytes()))
 }
 
-/// The fingerprint of what is probed of a target; `None` for one without a check.
+/// The fingerprint of a target's checks, or `None` if it has none.
 pub(super) fn asked_of(state: &ClusterState, target: &Target) -> Option<u32> {
     let service = state.rules.services.get(&target.service)?;
     asked(service, service.servers.get(&target.server)?)
@@ -35,13 +35,14 @@ pub fn asked_by(service: &Service, server: &RealServer, check: &Check) -> u32 {
     check_fingerprint(check_address(service, server, check), &check.kind, &check.source)
 }
 
-/// The fingerprint of all that is probed of a server; `None`: nothing is. That of a single check is its own.
+/// The combined fingerprint of all checks of a server, or `None` if it has none. With a single
+/// check it equals that check's fingerprint.
 pub fn asked(service: &Service, server: &RealServer) -> Option<u32> {
     let each = service.checks_of(server).map(|check| asked_by(service, server, check));
     each.reduce(|all, next| upper_half(StableHash::default().and(&all.to_be_bytes()).and(&next.to_be_bytes()).mixed()))
 }
 
-/// The same; 0 where nothing is probed.
+/// Like [`server_fingerprint`], but 0 for an unchecked server.
 pub fn asked_if_checked(service: &Service, server: &RealServer) -> u32 {
     asked(service, server).unwrap_or(0)
 }
@@ -50,13 +51,13 @@ fn upper_half(hash: u64) -> u32 {
     u32::try_from(hash >> 32).expect("the upper half of 64 bits")
 }
 
-/// FNV-1a with a final mix (`MurmurHash3`'s `fmix64`, for FNV alone spreads the last bytes badly): the same on every machine and in every
-/// version of the agent, which std's hashers do not promise.
+/// FNV-1a followed by `MurmurHash3`'s `fmix64`, since FNV alone mixes the last bytes poorly. Unlike
+/// std's hashers, it is the same on every machine and in every release.
 pub fn stable_hash(bytes: &[u8]) -> u64 {
     StableHash::default().and(bytes).mixed()
 }
 
-/// A [`stable_hash`] to which more bytes can be added.
+/// An incremental [`stable_hash`].
 #[derive(Clone, Copy)]
 pub(super) struct StableHash(u64);
 
@@ -96,14 +97,14 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn the_hash_never_changes() {
+    fn hash_is_stable() {
         assert_eq!(stable_hash(b""), 0xefd0_1f60_ba99_2926);
         assert_eq!(stable_hash(b"web/r1\0d1"), stable_hash(b"web/r1\0d1"));
         assert_ne!(stable_hash(b"web/r1\0d1"), stable_hash(b"web/r1\0d2"));
     }
 
     #[test]
-    fn several_checks_have_another_fingerprint_than_each_and_a_server_one_of_its_own() {
+    fn each_set_of_checks_has_its_own_fingerprint() {
         let mut rules = fixture::web();
         let of = |rules: &mut RuleSet| {
             let service = fixture::service(rules);
@@ -126,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn all_that_is_asked_is_in_the_fingerprint() {
+    fn every_probe_parameter_changes_the_fingerprint() {
         let http = |edit: fn(&mut HttpRequest)| {
             let mut request = HttpRequest::get("/");
             edit(&mut request);

@@ -1,25 +1,26 @@
-//! What an observer finds up takes one bit of gossip, where it has no more to say of it: the target's place in a list that all nodes have. Pure.
+//! Compact gossip for healthy servers: one bit per target, at its position in an index that all
+//! nodes derive from the configuration.
 
 use super::fingerprint::{StableHash, asked_if_checked};
 use crate::rules::{RuleSet, Target};
 use std::collections::BTreeMap;
 
-/// So many bits are one entry of gossip: all of them are told again when one changes.
+/// Bits per gossip entry. A whole block is resent when one bit changes.
 pub const BLOCK_BITS: usize = 1024;
 
-/// The checked targets of a rule set, in an order that every node computes alike.
+/// The checked targets of a rule set, in an order that is the same on every node.
 ///
-/// What is asked is part of a target here. So a bit never says that a server is up by another check, or at another address, than was meant.
+/// The check fingerprint is part of each entry, so a bit can never be mistaken for a result of
+/// another check or address.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Numbering {
-    /// A hash of all of them: numberings with the same one are the same.
+    /// Hash of all entries, which identifies the index.
     id: u64,
-    /// A hash of each, in order. Of 16,384 two are the same in one of a hundred thousand million rule sets.
+    /// Sorted target hashes. With 16,384 targets the chance of a collision is about 1 in 10^11.
     targets: Vec<u64>,
 }
 
 impl Numbering {
-    /// Of these rules.
     pub fn of(rules: &RuleSet) -> Self {
         let checked = rules.checked_targets();
         let mut targets: Vec<u64> =
@@ -29,17 +30,15 @@ impl Numbering {
         Self { id, targets }
     }
 
-    /// What [`FoundUp::numbering`] names it by.
+    /// The identifier stored in [`UpBitmap::index_id`].
     pub const fn id(&self) -> u64 {
         self.id
     }
 
-    /// How many targets it has.
     pub fn len(&self) -> usize {
         self.targets.len()
     }
 
-    /// Whether it has none.
     pub fn is_empty(&self) -> bool {
         self.targets.is_empty()
     }
@@ -55,17 +54,19 @@ fn hash(target: &Target, asked: u32) -> u64 {
     names.iter().fold(asked, |hash, text| hash.and(text.as_bytes())).mixed()
 }
 
-/// The targets that a node finds up and says no more of. Whoever does not know the numbering reads nothing in it.
+/// The targets that a node finds up, without further details. Unreadable without the matching
+/// index.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct FoundUp {
-    /// The [`Numbering::id`] of the numbering that the bits follow; 0: there are none.
+    /// The [`TargetIndex::id`] that the bits refer to, or 0 if there are no bits.
     pub numbering: u64,
-    /// The bits, [`BLOCK_BITS`] together. Blocks in which none is set are left out.
+    /// Blocks of [`BLOCK_BITS`] bits. All-zero blocks are omitted.
     pub blocks: BTreeMap<usize, Vec<u8>>,
 }
 
 impl FoundUp {
-    /// Takes a target in, if it has a place in the numbering. Returns whether it has. All must be of one numbering.
+    /// Sets a target's bit. Returns false if the target is not in the index. All calls must use the
+    /// same index.
     pub fn insert(&mut self, numbering: &Numbering, target: &Target, asked: u32) -> bool {
         let Some(place) = numbering.place(target, asked) else { return false };
         self.numbering = numbering.id;
@@ -74,7 +75,7 @@ impl FoundUp {
         true
     }
 
-    /// Whether a target is among them, as one that was asked this.
+    /// Returns true if the bit of this target and fingerprint is set.
     pub fn has(&self, numbering: &Numbering, target: &Target, asked: u32) -> bool {
         let is_set = |place: usize| {
             let byte = self.blocks.get(&(place / BLOCK_BITS)).and_then(|block| block.get(place % BLOCK_BITS / 8));
@@ -83,7 +84,7 @@ impl FoundUp {
         self.numbering == numbering.id && numbering.place(target, asked).is_some_and(is_set)
     }
 
-    /// How many there are.
+    /// The number of bits set.
     pub fn count(&self) -> usize {
         self.blocks.values().flatten().map(|byte| byte.count_ones() as usize).sum()
     }
@@ -100,12 +101,12 @@ mod tests {
     }
 
     #[test]
-    fn a_bit_means_one_target_and_what_it_was_asked() {
+    fn bit_identifies_target_and_check() {
         let rules = cluster().rules;
         let (numbering, r1, r2) = (Numbering::of(&rules), target("http", "r1"), target("http", "r2"));
         let mut found_up = FoundUp::default();
         assert!(found_up.insert(&numbering, &r1, asked(&rules, "r1")));
-        assert!(!found_up.insert(&numbering, &r2, asked(&rules, "r2") + 1), "nobody else knows that check");
+        assert!(!found_up.insert(&numbering, &r2, asked(&rules, "r2") + 1), "that check is not in the index");
         assert!(!found_up.insert(&numbering, &target("http", "r9"), asked(&rules, "r1")));
         assert!(found_up.has(&numbering, &r1, asked(&rules, "r1")));
         assert!(!found_up.has(&numbering, &r1, asked(&rules, "r1") + 1));
@@ -114,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn by_another_numbering_nothing_is_read_and_a_weight_makes_none() {
+    fn other_index_reads_nothing_and_weights_keep_the_index() {
         let rules = cluster().rules;
         let (numbering, mut heavier, mut moved) = (Numbering::of(&rules), rules.clone(), rules.clone());
         server_of(&mut heavier, "r1").weight = crate::model::Weight(77);

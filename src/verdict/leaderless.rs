@@ -7,21 +7,22 @@ use std::time::Duration;
 
 /// Longer than an election, and short enough for the last director to decide alone within 10 s.
 const PATIENCE: Duration = Duration::from_secs(4);
-/// A new leader commits the present votes within this time, also where observers are lost.
+/// A new leader commits the current votes within this time, even if observers are lost.
 const SETTLED: Duration = LOST_AFTER.saturating_add(Duration::from_secs(2));
 
 /// Tracks for how long the cluster has been without a stable leader.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Leaderless {
-    /// Whether there is a leader with a majority behind it, and since when that is so.
+    /// Whether a leader with a quorum exists, and since when that has been so.
     led: Option<(bool, BootInstant)>,
-    /// When there was last one that stayed. One that is elected and loses its majority again at once commits nothing.
+    /// The last time there was a stable leader. One that loses its quorum right away commits
+    /// nothing.
     last: BootInstant,
     is_alone: bool,
 }
 
 impl Leaderless {
-    /// Takes in whether there is a leader with a majority behind it.
+    /// Records whether there is a leader with a quorum.
     pub fn step(&mut self, is_led: bool, now: BootInstant) {
         if self.led.is_none_or(|(was_led, since)| was_led && since + SETTLED <= now) {
             self.last = now;
@@ -32,12 +33,12 @@ impl Leaderless {
             if is_led { self.is_alone && now < since + SETTLED } else { self.is_alone || self.last + PATIENCE <= now };
     }
 
-    /// Whether this node goes by what the observers find that it hears.
+    /// Returns true if this node should use locally computed verdicts.
     pub fn is_alone(&self) -> bool {
         self.is_alone
     }
 
-    /// When [`Leaderless::step`] is due though nothing has changed.
+    /// The next time at which [`Leaderless::step`] must run even without a change.
     pub fn deadline(&self) -> Option<BootInstant> {
         let (is_led, since) = self.led.filter(|(is_led, _)| *is_led == self.is_alone)?;
         Some(if is_led { since + SETTLED } else { self.last + PATIENCE })
@@ -53,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn an_election_changes_nothing_and_a_new_leader_has_time_to_commit_what_is_found() {
+    fn short_elections_are_ignored_and_new_leader_gets_time() {
         let mut leaderless = Leaderless::default();
         let mut step = |is_led, second| {
             leaderless.step(is_led, at(second));
@@ -62,11 +63,11 @@ mod tests {
         assert_eq!(step(true, 0), (false, None));
         assert_eq!(step(false, 10), (false, Some(at(14))));
         assert_eq!(step(true, 11), (false, None));
-        assert_eq!(step(false, 12), (false, Some(at(14))), "it did not stay");
+        assert_eq!(step(false, 12), (false, Some(at(14))), "that leader was not stable");
         assert_eq!(step(true, 13), (false, None));
         assert_eq!(step(false, 14), (true, None));
         assert_eq!(step(true, 60), (true, Some(at(68))));
-        assert_eq!(step(false, 62), (true, None), "it was none for long");
+        assert_eq!(step(false, 62), (true, None), "the leader was not stable");
         assert_eq!(step(true, 70), (true, Some(at(78))));
         assert_eq!(step(true, 78), (false, None));
     }

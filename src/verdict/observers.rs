@@ -1,4 +1,5 @@
-//! Chooses the observers of a target: the directors that may hold its VIP, and other members by rendezvous hashing.
+//! Chooses the observers of a target: the directors that may hold its VIP, plus other members
+//! picked by rendezvous hashing.
 
 use super::{
     ObserverReports,
@@ -13,24 +14,24 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-/// The fewest observers of a target: with three, one of them may be wrong.
+/// With three observers, one can be wrong.
 const FEWEST: usize = 3;
 
-/// What of a target decides who observes it.
+/// The properties of a target that determine its observers.
 #[derive(Clone, Copy, Debug)]
 pub struct Observed<'a> {
-    /// The node that its server runs on; `None`: it has no agent.
+    /// The node that the server runs on. `None` for an agentless server.
     pub own: Option<&'a NodeName>,
-    /// Which directors may hold its VIP; `None`: all.
+    /// The directors that may hold its VIP. `None` means all.
     pub preference: Option<&'a Preference>,
-    /// So many others observe it at least: the most that one of its checks wants.
+    /// Minimum number of non-director observers: the highest `witnesses` of its checks.
     pub witnesses: u8,
-    /// The fingerprint of its check: targets that are asked the same have the same witnesses.
+    /// The check fingerprint. Identical checks get the same observers.
     pub asked: u32,
 }
 
 impl<'a> Observed<'a> {
-    /// Of a server in `rules`, which need not be those that the members have.
+    /// Describes a server of `rules`, which may differ from the committed configuration.
     pub fn of(state: &'a ClusterState, rules: &'a RuleSet, service: &Service, server: &RealServer) -> Self {
         Self {
             own: state.node_of(server).map(|node| &node.name),
@@ -40,19 +41,23 @@ impl<'a> Observed<'a> {
         }
     }
 
-    /// Whether a node is a director that may hold its VIP.
+    /// Returns true if `node` is a director that may hold the VIP.
     pub fn is_directed_by(&self, node: &NodeRecord) -> bool {
         node.roles.has(Role::Director) && self.preference.is_none_or(|preference| preference.allows(&node.name))
     }
 }
 
-/// The observers of a target.
+/// Chooses the observers of a target.
 ///
-/// All directors that may hold its VIP observe, also those that are not heard, whose silence counts against a decision. Other members, as many as its check
-/// wants or more, make the number odd and at least three. Live ones come first, in an order that differs from check to check (highest random weight), so that
-/// the death of a node moves only the targets that it observed. One also takes the place of a node that cannot ask (`unable`), be that a director. If too few
-/// are alive, dead ones are counted in, and those that cannot ask come last, since a majority is counted without them (see [`super::decide`]): silence never
-/// makes the number of votes smaller that are needed, so that a node that hears nobody is no majority by itself. The server's own node does not observe it.
+/// Every director that may hold the VIP observes, reachable or not. Other members are added, at
+/// least `witnesses` of them, until the total is odd and at least three. The server's own node is
+/// never chosen.
+///
+/// Live members come first, in rendezvous-hash order, so a node's death moves only the targets that
+/// it observed. They also replace `unable` nodes, directors included. If too few are alive, dead
+/// members fill up, and `unable` ones come last because [`super::decide`] does not count them.
+/// Losing contact thus never lowers the number of votes needed, and an isolated node is never a
+/// majority by itself.
 pub fn observers(
     target: &Observed<'_>,
     nodes: &BTreeMap<NodeName, NodeRecord>,
@@ -79,9 +84,10 @@ pub fn observers(
     candidates.into_iter().map(|(.., name)| name.clone()).collect()
 }
 
-/// Whether enough other members are heard to observe every target without `me`. `most`: so many observe one target at most.
+/// Returns true if enough other members are reachable to observe every target without `me`.
+/// `max_observers` is the largest number of observers of any target.
 pub fn others_suffice(me: &NodeName, nodes: &BTreeMap<NodeName, NodeRecord>, heard: &ObserverReports<'_>, most: usize) -> bool {
     let others = nodes.keys().filter(|name| *name != me && heard.get(name).is_some_and(|report| report.live));
-    // One of them may be the server's own node, which does not observe it.
+    // One of them may be the server's own node, which cannot observe it.
     others.count() > most
 }

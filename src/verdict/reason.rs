@@ -13,9 +13,8 @@ pub enum Cause {
     Passed(String),
     /// The server responded, but not as the check requires. The protocol supplies the detail.
     BadResponse(String),
-    /// The check's timeout ended.
+    /// The check timed out.
     Timeout {
-        /// The timeout in milliseconds.
         after_ms: u128,
         /// The step that did not finish, with its leading separator.
         detail: String,
@@ -36,13 +35,13 @@ pub enum Cause {
     NoRoute,
     /// This node lacked a resource for the moment, so no probe was made.
     Skipped(String),
-    /// The check passed, but the server's certificate ends within the check's `expiry`.
+    /// The check passed, but the server's certificate expires within the check's `expiry`.
     Certificate(CertificateEnd),
     /// The check passed, but NAT responses do not return through this director.
     NoReturnPath,
     /// Text from outside: a script, a file, the operating system or the server's own agent.
     Text(String),
-    /// A reason heard by gossip, whose text may have been cut. The notes travel separately.
+    /// A reason received by gossip, possibly truncated. The notes are transmitted separately.
     Gossiped(String, Notes),
     /// The reason of one check or request among several.
     Labelled(String, Reason),
@@ -57,13 +56,13 @@ pub enum Cause {
 /// Warnings about a server that passes its check.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Notes {
-    /// The earliest end among its certificates that end soon.
+    /// The earliest expiry among the certificates that expire soon.
     pub certificate: Option<CertificateEnd>,
     /// See [`Cause::NoReturnPath`].
     pub no_return_path: bool,
 }
 
-/// The end of a certificate, in whole days because every change is gossiped.
+/// A certificate's expiry, in whole days because every change is gossiped.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum CertificateEnd {
     /// Expired, or not valid yet.
@@ -73,7 +72,6 @@ pub enum CertificateEnd {
 }
 
 impl Reason {
-    /// The content.
     pub fn cause(&self) -> &Cause {
         &self.0
     }
@@ -106,12 +104,11 @@ impl Reason {
 }
 
 impl Notes {
-    /// Whether there is no warning.
     pub fn is_empty(self) -> bool {
         self == Self::default()
     }
 
-    /// The warnings of both.
+    /// Combines the warnings of both.
     pub fn merge(self, other: Self) -> Self {
         Self {
             certificate: self.certificate.into_iter().chain(other.certificate).min(),
@@ -157,11 +154,11 @@ impl fmt::Display for Reason {
             Cause::PortUnreachable => f.write_str("port unreachable"),
             Cause::HostUnreachable => f.write_str("host unreachable"),
             Cause::NetworkUnreachable => f.write_str("network unreachable"),
-            Cause::ConnectTimeout => f.write_str("no answer to the connection attempt"),
+            Cause::ConnectTimeout => f.write_str("connection timed out"),
             Cause::NoRoute => f.write_str("no route from this node"),
-            Cause::Skipped(why) => write!(f, "not asked: {why}"),
-            Cause::Certificate(end) => write!(f, "its certificate {end}"),
-            Cause::NoReturnPath => f.write_str("answers to other networks do not come back through this director"),
+            Cause::Skipped(why) => write!(f, "probe skipped: {why}"),
+            Cause::Certificate(end) => write!(f, "certificate {end}"),
+            Cause::NoReturnPath => f.write_str("NAT responses do not return through this director"),
             Cause::Labelled(label, inner) => write!(f, "{label}: {inner}"),
             Cause::PassedIn(inner, ms) => write!(f, "{inner} in {ms} ms"),
             Cause::FailedAfter(inner, ms) => write!(f, "{inner} (after {ms} ms)"),
@@ -176,7 +173,7 @@ impl fmt::Display for CertificateEnd {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Invalid => f.write_str("has expired or is not valid yet"),
-            Self::InDays(days) => write!(f, "ends in {days} days"),
+            Self::InDays(days) => write!(f, "expires in {days} days"),
         }
     }
 }
@@ -203,7 +200,7 @@ mod tests {
     fn nested_reasons_render_and_keep_the_earliest_certificate() {
         let checks = [ending(20).labelled("a"), Reason::from(Cause::PassedIn(ending(3), 7)).labelled("b")];
         let reason: Reason = checks.into_iter().collect();
-        assert_eq!(reason, "a: 200; its certificate ends in 20 days; b: 200; its certificate ends in 3 days in 7 ms");
+        assert_eq!(reason, "a: 200; certificate expires in 20 days; b: 200; certificate expires in 3 days in 7 ms");
         assert_eq!(reason.notes(), Notes { certificate: Some(CertificateEnd::InDays(3)), no_return_path: false });
     }
 

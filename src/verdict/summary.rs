@@ -30,8 +30,8 @@ pub fn summary(verdict: Verdict, ballots: &[Ballot<'_>]) -> Option<String> {
     Some(text)
 }
 
-/// The reason why a server with the committed verdict "down" is out now. `committed` has the votes
-/// of the time of the verdict, and is used only where nothing newer is known.
+/// Explains why a server with the committed verdict "down" is out of rotation now. `committed` has
+/// the votes from the time of the verdict, and is only a fallback.
 pub fn current_down_reason(committed: &VerdictReason, ballots: &[Ballot<'_>]) -> String {
     let voting: Vec<Ballot<'_>> = ballots.iter().filter(|ballot| ballot.is_own || ballot.vote().is_some()).cloned().collect();
     let current = match decide(&voting) {
@@ -49,7 +49,7 @@ pub(super) fn held_back_reason(time: Duration, votes: &str) -> String {
     format!("held back for flapping until it has been up for {}; {votes}", DurationText(time))
 }
 
-/// The probe result that most of the ballots have; of equally common ones the first.
+/// The most common probe result among the ballots; the first one in a tie.
 fn commonest_result(ballots: &[&Ballot<'_>]) -> Option<String> {
     let all = ballots.iter().filter_map(|ballot| ballot.observation.as_deref());
     // A suspicion is a vote for "up", but its text describes a failure.

@@ -1,5 +1,5 @@
-//! The observers of all targets. They are computed anew only when the rules, the members, the set of live nodes or who cannot ask has changed, because each
-//! target takes one hash for each node.
+//! The observers of all targets, cached because each target costs one hash per node. The cache is
+//! valid until the configuration, the members or their availability change.
 
 use super::{
     Finding, ObserverReports,
@@ -16,29 +16,30 @@ use std::{
     sync::Arc,
 };
 
-/// Who observes a target, and what they ask it.
+/// The observers of one target and the check that they run.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ChosenObservers {
-    /// The fingerprint of its checks, see [`asked`](super::asked). To make it takes longer than to look it up here.
+    /// The combined check fingerprint, cached because computing it is slower than a lookup.
     pub asked: u32,
-    /// The observers. Targets that have the same ones share them.
+    /// Shared between targets that have the same observers.
     pub names: Shared<BTreeSet<NodeName>>,
 }
 
 /// The observers of each target that has a check.
 pub type TargetObservers = BTreeMap<Target, ChosenObservers>;
 
-/// The nodes that can be chosen to observe.
+/// The nodes available as observers.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Witnesses {
-    /// The nodes that are heard.
+    /// The reachable nodes.
     pub live: BTreeSet<NodeName>,
-    /// By target, those that cannot ask it, or whose findings are no votes since they run late. Others take their place, where there are any.
+    /// By target, the nodes that are unable to check it or run late. Others replace them if
+    /// possible.
     pub unable: BTreeMap<Target, BTreeSet<NodeName>>,
 }
 
 impl Witnesses {
-    /// From what all nodes say. A word on what was asked formerly is none.
+    /// Builds the pool from gossip, ignoring observations of outdated checks.
     pub fn heard(state: &ClusterState, heard: &ObserverReports<'_>) -> Self {
         let (mut live, mut unable) = (BTreeSet::new(), BTreeMap::<Target, BTreeSet<NodeName>>::new());
         for (node, report) in heard.iter().filter(|(_, report)| report.live) {
@@ -54,7 +55,7 @@ impl Witnesses {
     }
 }
 
-/// The observers of all targets.
+/// Chooses the observers of all targets.
 pub fn observers_of_targets(state: &ClusterState, witnesses: &Witnesses) -> TargetObservers {
     let none = BTreeSet::new();
     let mut known = BTreeMap::<BTreeSet<NodeName>, Shared<BTreeSet<NodeName>>>::new();
@@ -68,19 +69,21 @@ pub fn observers_of_targets(state: &ClusterState, witnesses: &Witnesses) -> Targ
     state.rules.checked_targets().map(of).collect()
 }
 
-/// How many observe one target at most.
+/// The largest number of observers of any target.
 pub fn most_observers(observers: &TargetObservers) -> usize {
     observers.values().map(|chosen| chosen.names.len()).max().unwrap_or(0)
 }
 
-/// Those who would observe the target if they could ask, and in whose place others do. They go on trying, so that they are missed no longer than need be.
-/// Each is judged by itself, also one that was to take another's place: if it stopped and said nothing any more, it would be chosen again, for ever.
+/// The nodes that would observe the target if they were able to, and have been replaced.
+///
+/// They keep probing, so that they return as soon as possible. This includes a replacement that is
+/// itself unable: if it stopped reporting that, it would be chosen again in an endless cycle.
 pub fn replaced(state: &ClusterState, witnesses: &Witnesses, observers: &TargetObservers, target: &Target) -> BTreeSet<NodeName> {
     let unable = witnesses.unable.get(target).into_iter().flatten();
     unable.filter(|node| tries_on(state, witnesses, observers, target, node)).cloned().collect()
 }
 
-/// Whether a node is one of [`replaced`].
+/// Returns true if `node` is one of [`replaced_observers`].
 pub fn tries_on(
     state: &ClusterState,
     witnesses: &Witnesses,
@@ -100,7 +103,7 @@ pub fn tries_on(
     unable.contains(node) && !stands && chosen().contains(node)
 }
 
-/// The observers as last computed, and what they were computed from.
+/// Caches the observers, keyed by their inputs.
 #[derive(Default)]
 pub struct KnownObservers {
     from: Option<From>,
@@ -115,13 +118,14 @@ struct From {
 }
 
 impl KnownObservers {
-    /// Those that were put in, while nothing has changed since. The rules of one cluster are equal at equal revisions.
+    /// Returns the cached observers if the inputs are unchanged. Within a cluster, equal revisions
+    /// mean equal configurations.
     pub fn get(&self, state: &ClusterState, witnesses: &Witnesses) -> Option<Arc<TargetObservers>> {
         let stands = |from: &&From| from.revision == state.revision && from.witnesses == *witnesses && from.nodes == state.nodes;
         self.from.as_ref().filter(stands).map(|_| self.observers.clone())
     }
 
-    /// Keeps what [`observers_of_targets`] has returned for these.
+    /// Stores the result of [`observers_of_targets`] for these inputs.
     pub fn put(&mut self, state: &ClusterState, witnesses: &Witnesses, observers: TargetObservers) -> Arc<TargetObservers> {
         self.from = Some(From { revision: state.revision, nodes: state.nodes.clone(), witnesses: witnesses.clone() });
         self.observers = Arc::new(observers);
@@ -138,7 +142,7 @@ mod tests {
     };
 
     #[test]
-    fn what_is_known_stands_until_rules_members_or_who_is_heard_change_and_a_verdict_is_none_of_these() {
+    fn cache_is_invalidated_by_inputs_but_not_by_verdicts() {
         let first = cluster();
         let mut judged = first.clone();
         judged.verdicts.values_mut().for_each(|verdict| verdict.0 = Verdict::Down);

@@ -1,4 +1,4 @@
-//! Votes, observers and verdict changes: by histories as text (`histories`), and against a twin that is too simple to be wrong.
+//! Tests of votes, observer choice and verdict changes, partly against a naive reference model.
 
 use super::*;
 use crate::{
@@ -18,7 +18,8 @@ fn name<T: std::str::FromStr<Err: std::fmt::Debug>>(text: &str) -> T {
     text.parse().unwrap()
 }
 
-/// A ballot from one letter: up, suspect, down, x cannot ask, late, `?` not probed yet; a capital letter is a stale observer's.
+/// Builds a ballot from a letter: (u)p, (s)uspect, (d)own, `x` unable, (l)ate, `?` no result yet. A
+/// capital letter means that the observer is unreachable.
 fn ballot(observer: &str, letter: char) -> Ballot<'static> {
     let seen = match letter.to_ascii_lowercase() {
         'u' => Some(Finding::Up),
@@ -44,7 +45,7 @@ fn ballots_of(letters: &str) -> Vec<Ballot<'static>> {
 }
 
 #[test]
-fn the_servers_own_agent_needs_nobody_to_agree_and_is_no_observer() {
+fn self_report_of_down_is_decisive() {
     let with_own = |letters: &str, own: char| {
         let own = Ballot { is_own: true, ..ballot("r1", own) };
         (decide(&[ballots_of(letters), vec![own.clone()]].concat()), summary(Verdict::Down, &[own]))
@@ -52,14 +53,14 @@ fn the_servers_own_agent_needs_nobody_to_agree_and_is_no_observer() {
     assert_eq!(with_own("uuu", 'd').0, VoteOutcome::Decided(Verdict::Down));
     assert_eq!(with_own("uuu", 'd').1, Some("its agent on r1: connection refused".to_owned()));
     assert_eq!(with_own("uuu", 'u').0, VoteOutcome::Decided(Verdict::Up));
-    assert_eq!(with_own("uuu", 'D').0, VoteOutcome::Undecided, "whom the check rests on is not heard");
+    assert_eq!(with_own("uuu", 'D').0, VoteOutcome::Undecided, "the required agent is unreachable");
     assert_eq!(with_own("ddu", 'D').0, VoteOutcome::Decided(Verdict::Down));
     assert_eq!(with_own("u??", 'u').0, VoteOutcome::Undecided);
     assert_eq!(with_own("ddu", 'u').0, VoteOutcome::Decided(Verdict::Down));
 }
 
 #[test]
-fn an_observer_can_be_missed_where_enough_others_are_heard_for_each_server() {
+fn others_suffice_only_with_enough_reachable_members() {
     let mut state = fixture::cluster();
     let is_missed = |state: &ClusterState, silent: &str| {
         let (me, none) = (name("d1"), BTreeMap::new());
@@ -76,10 +77,10 @@ fn an_observer_can_be_missed_where_enough_others_are_heard_for_each_server() {
     assert!(!is_missed(&state, "none"));
     assert!(is_missed(&state, "r2"));
     fixture::service(&mut state.rules).check.as_mut().unwrap().witnesses = 2;
-    assert!(is_missed(&state, "none"), "more are wanted");
+    assert!(is_missed(&state, "none"), "the check requires more observers");
 }
 
-/// A majority of the observers that do not say that they cannot ask says so.
+/// Reference model: a majority of the observers that are not unable decides.
 fn twin(letters: &str) -> VoteOutcome {
     let letters = letters.replace('x', "");
     let says = |of: &str| letters.chars().filter(|letter| of.contains(*letter)).count();
@@ -93,13 +94,13 @@ fn twin(letters: &str) -> VoteOutcome {
     }
 }
 
-/// A ballot for each letter. They are made once, so that there is time for a million cases.
+/// One ballot per letter, built once so that a million cases run quickly.
 static BALLOTS: LazyLock<Vec<(char, Ballot<'static>)>> =
     LazyLock::new(|| "usdxl?USDXL".chars().map(|letter| (letter, ballot("o", letter))).collect());
 
 proptest! {
     #[test]
-    fn decisions_are_those_of_the_dumb_twin(cast in prop::collection::vec(0_usize..11, 0..10)) {
+    fn decide_matches_reference_model(cast in prop::collection::vec(0_usize..11, 0..10)) {
         let (letters, ballots): (String, Vec<Ballot<'_>>) = cast.into_iter().map(|letter| BALLOTS[letter].clone()).unzip();
         prop_assert_eq!(decide(&ballots), twin(&letters), "{}", letters);
     }
@@ -110,7 +111,7 @@ proptest! {
     }
 
     #[test]
-    fn two_halves_of_the_observers_never_decide_differently(letters in "[usd]{1,9}", cut in 0_usize..9) {
+    fn partitions_never_decide_differently(letters in "[usd]{1,9}", cut in 0_usize..9) {
         let cut = cut.min(letters.len());
         let (left, right) = letters.split_at(cut);
         let one = decide(&ballots_of(&(left.to_owned() + &right.to_uppercase())));
@@ -119,7 +120,7 @@ proptest! {
     }
 }
 
-/// Nodes from a text of names: `d…` are directors, others real servers. Node n has address 10.0.0.n.
+/// Builds nodes from names: `d…` are directors, the rest real servers. Node n has address 10.0.0.n.
 fn members(names: &str) -> BTreeMap<NodeName, NodeRecord> {
     let record = |(i, text): (usize, &str)| {
         let role = if text.starts_with('d') { Role::Director } else { Role::RealServer };
@@ -144,7 +145,7 @@ fn target(service: &str, server: &str) -> Target {
     Target { service: name(service), server: name(server) }
 }
 
-/// A target of all directors without an agent.
+/// An agentless target whose VIP any director may hold.
 fn observed(asked: u32) -> Observed<'static> {
     Observed { own: None, preference: None, witnesses: 0, asked }
 }
@@ -159,7 +160,7 @@ fn directors_observe_and_witnesses_make_the_number_odd() {
         ("d1 d2 d3 d4 r1 r2", Some("r1"), 5),
         // The server runs on a director, which does not observe itself.
         ("d1 d2 d3 r1", Some("d1"), 3),
-        // Too few nodes for an odd number of three.
+        // Too few nodes for three observers.
         ("d1 d2 r1", Some("r1"), 2),
         ("d1 r1", Some("r1"), 1),
         ("r1", Some("r1"), 0),
@@ -177,7 +178,7 @@ fn directors_observe_and_witnesses_make_the_number_odd() {
 }
 
 #[test]
-fn directors_that_never_hold_the_vip_are_witnesses_like_others_and_a_check_may_want_more() {
+fn only_and_witnesses_change_the_observer_count() {
     let nodes = members("d1 d2 d3 d4 r1 r2 r3 r4");
     let (live, none) = (nodes.keys().cloned().collect(), BTreeSet::new());
     let size = |witnesses| observers(&Observed { witnesses, ..observed(7) }, &nodes, &live, &none).len();
@@ -221,7 +222,7 @@ prop_compose! {
 
 proptest! {
     #[test]
-    fn the_number_of_observers_follows_from_the_members_alone((nodes, live) in some_cluster(), asked: u32) {
+    fn observer_count_depends_only_on_membership((nodes, live) in some_cluster(), asked: u32) {
         let all = nodes.keys().cloned().collect();
         let none = BTreeSet::new();
         let target = observed(asked);
@@ -239,14 +240,14 @@ proptest! {
         let Some(silent) = live.iter().nth(silent) else { return Ok(()) };
         let unable: BTreeSet<NodeName> =
             live.iter().enumerate().filter(|(i, _)| unable.contains(i)).map(|(_, node)| node.clone()).collect();
-        // Who is not heard does not say that it cannot ask.
+        // An unreachable node cannot report that it is unable.
         let counted = |live: &BTreeSet<NodeName>| {
             let unable = &unable & live;
             observers(&observed(asked), &nodes, live, &unable).difference(&unable).count()
         };
         let mut left = live.clone();
         left.remove(silent);
-        prop_assert!(counted(&left) >= counted(&live), "{silent} of {live:?} falls silent, and {unable:?} cannot ask");
+        prop_assert!(counted(&left) >= counted(&live), "{silent} of {live:?} becomes unreachable; unable: {unable:?}");
     }
 
     #[test]
@@ -280,7 +281,8 @@ fn web(check: bool) -> ClusterState {
     state
 }
 
-/// What is made of what observers report of r1 and r2 of `web`, as `d1:du` (down, up), live unless in capitals.
+/// Calls `make` with reports on r1 and r2 of `web`, written as `d1:du` (down, up). Capitals mean
+/// that the node is unreachable.
 fn made_of<T>(state: &ClusterState, words: &str, make: impl FnOnce(&ObserverReports<'_>, &TargetObservers) -> T) -> T {
     let questions = ["10.0.0.3:80", "10.0.0.4:80"]
         .map(|address| check_fingerprint(address.parse().unwrap(), &CheckKind::Tcp, &Default::default()));
@@ -308,7 +310,7 @@ fn edges_of(state: &ClusterState, words: &str) -> Vec<String> {
 }
 
 #[test]
-fn without_a_leader_a_director_goes_by_most_of_those_that_it_hears_and_alone_by_itself() {
+fn local_verdicts_follow_reachable_observers() {
     let mut state = web(true);
     state.verdicts.insert(target("web", "r1"), (Verdict::Up, Default::default()));
     state.verdicts.insert(target("web", "r2"), (Verdict::Down, Default::default()));
@@ -319,13 +321,13 @@ fn without_a_leader_a_director_goes_by_most_of_those_that_it_hears_and_alone_by_
         ("d1:du d2:UD r1:?D r2:U?", &["web/r1 Down", "web/r2 Up"]),
         ("d1:du d2:uu r1:?U r2:u?", &["web/r2 Up"]),
         ("d1:ud d2:uu r1:?u r2:u?", &["web/r2 Up"]),
-        // They are divided.
+        // A tie.
         ("d1:ud d2:du r1:?U r2:U?", &[]),
         ("d1:du d2:ud r1:?U r2:U?", &["web/r1 Down", "web/r2 Up"]),
-        // Nobody has found anything.
+        // No results.
         ("d1:xx d2:?? r1:?U r2:U?", &[]),
         ("", &[]),
-        // The server's own agent knows better.
+        // The server's own agent overrides the observers.
         ("d1:uu d2:uu r1:du r2:u?", &["web/r1 Down", "web/r2 Up"]),
     ] {
         let found = made_of(&state, words, |heard, observers| heard_verdicts(&d1, &state, heard, observers));
@@ -335,12 +337,12 @@ fn without_a_leader_a_director_goes_by_most_of_those_that_it_hears_and_alone_by_
 }
 
 #[test]
-fn a_target_without_check_is_never_judged() {
+fn unchecked_target_gets_no_verdict() {
     assert_eq!(edges_of(&web(false), "d1:dd d2:dd r1:?d r2:d?"), [""; 0]);
 }
 
 #[test]
-fn a_word_about_the_former_address_is_no_vote() {
+fn result_for_old_address_is_no_vote() {
     let mut state = web(true);
     let service = state.rules.services.get_mut(&name("web")).unwrap();
     service.servers.get_mut(&name("r1")).unwrap().address = "10.0.0.99".parse().unwrap();
@@ -348,7 +350,7 @@ fn a_word_about_the_former_address_is_no_vote() {
 }
 
 #[test]
-fn another_reason_makes_a_verdict_no_newer() {
+fn new_reason_keeps_start_time() {
     let mut state = web(true);
     for (server, to) in [("r1", Verdict::Down), ("r2", Verdict::Up)] {
         state.verdicts.insert(target("web", server), (to, VerdictReason { since_unix_ms: 7, ..VerdictReason::default() }.into()));
@@ -359,7 +361,7 @@ fn another_reason_makes_a_verdict_no_newer() {
 }
 
 #[test]
-fn what_was_found_of_a_former_address_or_check_is_not_proposed() {
+fn stale_changes_are_dropped() {
     let (before, mut now) = (web(true), web(true));
     let due = made_of(&before, "d1:dd d2:dd r1:?d r2:d?", |heard, observers| {
         verdict_changes(&before, heard, observers, &BTreeSet::new())

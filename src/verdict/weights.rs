@@ -1,4 +1,4 @@
-//! Which weights servers are to have, as the observers' checks or their own agents tell them. Pure.
+//! Computes dynamic server weights from check results and from the servers' own agents.
 
 use super::{ChosenObservers, Finding, ObserverReports, TargetObservers, asked_if_checked};
 use crate::{
@@ -7,21 +7,22 @@ use crate::{
 };
 use std::collections::BTreeMap;
 
-/// The weights that a server is to have beside that of the rules.
+/// Weights that override a server's configured weight.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ToldWeight {
-    /// That of the observers' checks, which takes the place of that of the rules.
+    /// The weight reported by the checks, which replaces the configured one.
     pub by_checks: Option<Weight>,
-    /// That of the agent on the server's own machine. It is believed at once, and only where it asks for less.
+    /// The weight reported by the server's own agent. It applies at once, but only if it is lower.
     pub by_own_agent: Option<Weight>,
 }
 
-/// The weight of each server whose check tells weights, and that an observer finds up, and of those whose own agent tells one.
+/// Dynamic weights by target. Has an entry for each server that is up and has a weight-reporting
+/// check, or whose own agent reports a weight.
 pub type ToldWeights = BTreeMap<Target, ToldWeight>;
 
-/// The middle one of the weights that the observers who find a server up tell, of an even number the lower of the two in the middle: one observer
-/// that is wrong decides nothing. One that tells none is for the weight of the rules. Members that do not observe the server have no say. Every node computes it
-/// from gossip, so that nothing is committed.
+/// Computes each server's weight as the median (the lower one of an even number) of the observers
+/// that find it up, so that one wrong observer has no effect. An observer that reports no weight
+/// votes for the configured one. Every node derives this from gossip; nothing is committed.
 pub fn told_weights(state: &ClusterState, heard: &ObserverReports<'_>, observers: &TargetObservers) -> ToldWeights {
     let services = state.rules.services.values();
     let servers = services.flat_map(|service| service.checked_servers().map(move |server| (service, server)));
@@ -39,7 +40,7 @@ fn of_own_agents<'a>(state: &'a ClusterState, heard: &'a ObserverReports<'a>) ->
     let live = heard.iter().filter(|(_, report)| report.live);
     let members = live.filter_map(move |(node, report)| Some((state.nodes.get(*node)?.addr.ip(), report)));
     members.flat_map(move |(own, report)| {
-        // One that cannot know whether a process runs may know this.
+        // An agent that is unable to run a process check can still report a weight.
         let weighed = report.observations.iter().filter(|(_, said)| matches!(said.seen, Finding::Up | Finding::Unable));
         weighed.filter_map(move |(target, said)| {
             let weight = said.weight?;
@@ -79,12 +80,12 @@ mod tests {
     use proptest::prelude::*;
     use std::collections::BTreeSet;
 
-    /// The weight of r1, which is 7 in the rules, by what so many observers say of it.
+    /// The weight of r1, configured as 7, given these observations.
     fn weight(said: &[(Finding, Option<u16>)]) -> Option<u16> {
         weight_by(said, said.len())
     }
 
-    /// The same where only the first of those who say something observe r1.
+    /// Like `weight`, but only the first `observers` nodes are observers of r1.
     fn weight_by(said: &[(Finding, Option<u16>)], observers: usize) -> Option<u16> {
         let mut state = cluster();
         server_of(&mut state.rules, "r1").weight = Weight(7);
@@ -108,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn the_middle_one_counts_of_those_that_find_the_server_up() {
+    fn median_of_up_votes_is_used() {
         let (up, suspect, down) = (Finding::Up, Finding::Suspect, Finding::Down);
         for (said, expected) in [
             (&[][..], None),
@@ -124,13 +125,13 @@ mod tests {
     }
 
     #[test]
-    fn who_does_not_observe_the_server_has_no_say() {
+    fn non_observers_are_ignored() {
         let said = [(Finding::Up, Some(9)), (Finding::Up, Some(9)), (Finding::Up, Some(0)), (Finding::Up, Some(0))];
         assert_eq!((weight_by(&said, 2), weight(&said)), (Some(9), Some(0)));
     }
 
     #[test]
-    fn a_servers_own_agent_is_believed_whatever_the_observers_tell_and_of_no_other_server() {
+    fn own_agent_sets_weight_of_its_server_only() {
         let mut state = cluster();
         service(&mut state.rules).check = None;
         let word =
@@ -147,7 +148,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn one_observer_alone_moves_the_weight_no_further_than_the_others_go(mut said in prop::collection::vec(0_u16..99, 2..8), wrong: u16) {
+        fn one_outlier_cannot_move_the_weight_out_of_range(mut said in prop::collection::vec(0_u16..99, 2..8), wrong: u16) {
             let (low, high) = (*said.iter().min().unwrap(), *said.iter().max().unwrap());
             said.push(wrong);
             let said: Vec<_> = said.into_iter().map(|weight| (Finding::Up, Some(weight))).collect();

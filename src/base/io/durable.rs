@@ -1,4 +1,5 @@
-//! Small files that survive a power cut whole: the old content or the new, never a part. Only their owner may read them, unless they are written for all.
+//! Atomic, crash-safe writes of small files: a power cut leaves the old content or the new. Files
+//! have mode 0600 unless written as world-readable.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -7,15 +8,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// What could not be done with a file.
+/// A failed file operation.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {doing} {}", path.display())]
 pub struct FileFault {
-    /// read, write, remove.
+    /// `read`, `write` or `remove`.
     pub doing: &'static str,
-    /// The file.
     pub path: PathBuf,
-    /// Why.
     #[source]
     pub source: io::Error,
 }
@@ -24,18 +23,18 @@ fn failed(doing: &'static str, path: &Path) -> impl FnOnce(io::Error) -> FileFau
     move |source| FileFault { doing, path: path.to_owned(), source }
 }
 
-/// Replaces the file, and returns when the new content is on the disk.
+/// Replaces the file atomically and returns once the new content is on disk.
 ///
 /// # Errors
-/// What the file system says; the old content is then still there.
+/// Any I/O error. The old content is then intact.
 pub fn write(path: &Path, content: &[u8]) -> Result<(), FileFault> {
     replace(path, content, 0o600)
 }
 
-/// The same for a file that everybody may read, whatever the umask.
+/// Like [`write()`], but with mode 0644 regardless of the umask.
 ///
 /// # Errors
-/// What the file system says; the old content is then still there.
+/// Any I/O error. The old content is then intact.
 pub fn write_for_all(path: &Path, content: &[u8]) -> Result<(), FileFault> {
     replace(path, content, 0o644)
 }
@@ -45,7 +44,8 @@ fn replace(path: &Path, content: &[u8], mode: u32) -> Result<(), FileFault> {
     unfinished.push(".new");
     let unfinished = Path::new(&unfinished);
     let write = || {
-        // A write that a power cut ended may have left a file. The new one is made exclusively: never through a link that somebody put there.
+        // An interrupted write may have left a temporary file. Create the new one exclusively, so
+        // that a planted symlink is never followed.
         if_there(fs::remove_file(unfinished))?;
         let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(unfinished)?;
         file.write_all(content)?;
@@ -57,16 +57,16 @@ fn replace(path: &Path, content: &[u8], mode: u32) -> Result<(), FileFault> {
     write().map_err(failed("write", path))
 }
 
-/// The file's content, at most `limit` bytes of it; `None` when there is no such file.
+/// Reads a file of at most `limit` bytes. Returns `None` if it does not exist.
 ///
 /// # Errors
-/// What the file system says, or that the file is longer.
+/// Any I/O error, or the file exceeds `limit`.
 pub fn read(path: &Path, limit: u64) -> Result<Option<Vec<u8>>, FileFault> {
     let read = || {
         let mut content = Vec::new();
         File::open(path)?.take(limit + 1).read_to_end(&mut content)?;
         if content.len() as u64 > limit {
-            return Err(io::Error::new(io::ErrorKind::FileTooLarge, format!("it is longer than {limit} bytes")));
+            return Err(io::Error::new(io::ErrorKind::FileTooLarge, format!("file is larger than {limit} bytes")));
         }
         Ok(content)
     };
@@ -77,24 +77,24 @@ pub fn read(path: &Path, limit: u64) -> Result<Option<Vec<u8>>, FileFault> {
     }
 }
 
-/// Removes the file for good; no matter if it is not there.
+/// Removes the file durably. A missing file is not an error.
 ///
 /// # Errors
-/// What the file system says.
+/// Any I/O error.
 pub fn remove(path: &Path) -> Result<(), FileFault> {
     if_there(fs::remove_file(path)).and_then(|()| sync_parent(path)).map_err(failed("remove", path))
 }
 
-/// A new or removed name is durable when its directory is.
+/// Syncs the parent directory, which makes a created or removed name durable.
 ///
 /// # Errors
-/// What the file system says.
+/// Any I/O error.
 pub fn sync_parent(path: &Path) -> io::Result<()> {
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     File::open(directory)?.sync_all()
 }
 
-/// Takes "there is no such file" for success.
+/// Treats `NotFound` as success.
 ///
 /// # Errors
 /// Any other error.
@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read_by_its_owner_only_and_removed_once_or_twice() {
+    fn write_sets_mode_and_remove_is_idempotent() {
         let dir = std::env::temp_dir().join(format!("lvs-agent-durable-{}", std::process::id()));
         fs::create_dir_all(&dir).unwrap();
         let path = dir.join("record");

@@ -1,4 +1,4 @@
-//! Passes an open file to a child process: its number stands in an environment variable.
+//! Passes a file descriptor to a child process, with its number in an environment variable.
 
 use rustix::io::{FdFlags, fcntl_getfd, fcntl_setfd};
 use std::{
@@ -6,40 +6,37 @@ use std::{
     os::fd::{BorrowedFd, FromRawFd, OwnedFd, RawFd},
 };
 
-/// Why no file was inherited.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NotInherited {
-    /// The environment variable is not set.
-    #[error("no file was inherited")]
+    #[error("no file descriptor was inherited")]
     NotThere,
-    /// The variable names no open file.
-    #[error("the inherited number is no open file")]
+    #[error("the inherited file descriptor is not open")]
     Unusable,
 }
 
-/// Keeps `fd` open across an exec. It may be called between fork and exec: it is one system call.
+/// Clears close-on-exec on `fd`. This is a single system call, so it is safe between fork and exec.
 ///
 /// # Errors
-/// The system's.
+/// `fcntl` failed.
 ///
 /// # Safety
-/// `fd` is open.
+/// `fd` must be open.
 pub unsafe fn keep_open(fd: RawFd) -> io::Result<()> {
-    // SAFETY: open, says the caller.
+    // SAFETY: the caller guarantees that `fd` is open.
     Ok(fcntl_setfd(unsafe { BorrowedFd::borrow_raw(fd) }, FdFlags::empty())?)
 }
 
-/// Takes the file whose number stands in `variable`, and closes it on exec from now on. Call it once for each variable, before this process opens
-/// files of its own: the number is not checked further.
+/// Takes ownership of the descriptor named by `variable` and sets close-on-exec. Call it once per
+/// variable, before the process opens files of its own: the number is not validated further.
 ///
 /// # Errors
-/// There is no such file.
+/// The variable is unset or names no open descriptor.
 pub fn take(variable: &str) -> Result<OwnedFd, NotInherited> {
     let text = std::env::var(variable).map_err(|_| NotInherited::NotThere)?;
     let number = text.parse::<RawFd>().ok().filter(|fd| *fd > 2).ok_or(NotInherited::Unusable)?;
-    // SAFETY: borrowed only to ask whether it is open at all; every call on it can fail.
+    // SAFETY: borrowed only to test whether it is open; calls on a closed descriptor just fail.
     let borrowed = unsafe { BorrowedFd::borrow_raw(number) };
     fcntl_getfd(borrowed).and_then(|_| fcntl_setfd(borrowed, FdFlags::CLOEXEC)).map_err(|_| NotInherited::Unusable)?;
-    // SAFETY: it is open, the parent passed it to this process for this purpose, and nothing else here owns it.
+    // SAFETY: it is open, the parent passed it for this purpose, and nothing else owns it.
     Ok(unsafe { OwnedFd::from_raw_fd(number) })
 }

@@ -1,4 +1,4 @@
-//! How much of the program is in this process's memory, and what of it the kernel may not take away.
+//! Controls this process's resident memory: allocator settings and memory locking.
 
 use rustix::{
     io::Errno,
@@ -6,68 +6,73 @@ use rustix::{
 };
 use std::{ffi::c_void, hint::black_box, io, ptr};
 
-/// The kernel maps the neighbours of a page that is touched, 64 kB at a time, but not across the end of a mapping. The code of all processes is mixed in the
-/// program, so that each function would bring fifteen pages of others with it.
+/// The kernel maps 64 kB around each page fault, but never across the end of a mapping. All
+/// processes share one binary, so without splitting each function would pull in fifteen pages of
+/// unrelated code.
 const PIECE_BYTES: usize = 8 << 10;
-/// Heap that is touched at the start and never given back, beyond what is in use then.
+/// Spare heap that is pre-faulted at startup and never released.
 const HEAP_BYTES: usize = 256 << 10;
-/// The same, for each further thread.
+/// Spare heap for each additional thread.
 const THREAD_HEAP_BYTES: usize = 64 << 10;
-/// Stack that is touched at the start.
+/// Stack that is pre-faulted at startup.
 const STACK_BYTES: usize = 64 << 10;
-/// Larger pieces have a mapping of their own, which goes when they are freed. glibc takes no more than this (`HEAP_MAX_SIZE / 2`).
+/// Larger allocations get their own mapping, which is unmapped on free. This is glibc's maximum
+/// (`HEAP_MAX_SIZE / 2`).
 #[cfg(target_env = "gnu")]
 const MAPPED_BYTES: libc::c_int = 32 << 20;
-/// Free heap that is kept for what comes next. That is what glibc begins with; who sets it keeps it from growing (mallopt(3)).
+/// Free heap kept for reuse. It equals glibc's initial value, but setting it stops glibc from
+/// raising it dynamically (mallopt(3)).
 #[cfg(target_env = "gnu")]
 const FREE_BYTES: libc::c_int = 128 << 10;
-/// Where pages are larger, splitting and forgetting is refused, and everything stays as the kernel does it by itself.
+/// With larger pages `madvise` rejects the unaligned ranges, and the kernel's defaults apply.
 const PAGE_BYTES: usize = 4096;
 
-/// Takes out of this process's memory what it has touched of the program so far: what it still needs comes back when it is touched.
+/// Drops the binary's resident pages. Pages that are still needed fault back in.
 pub fn forget_program() {
     for segment in program_segments() {
-        // Best effort: more memory than needed does no harm.
+        // Best effort: extra resident memory is harmless.
         let _ = segment.forget();
     }
 }
 
-/// Has the kernel bring the program into this process's memory in small pieces from now on. It costs the kernel 200 bytes for each piece, and each fork the time to copy
-/// them: not for a process that starts programs all the time.
+/// Splits the binary's mappings so that it is paged in in small chunks. Each chunk costs 200 bytes
+/// of kernel memory and slows down `fork`, so avoid this in a process that spawns often.
 pub fn load_in_small_pieces() {
     for segment in program_segments() {
         let _ = segment.split();
     }
 }
 
-/// Has the allocator give back to the kernel what is free, where it can. Left to itself, glibc has a heap for each thread, and keeps more the larger the pieces are that were
-/// freed: a worker with thousands of servers had twice the memory that it used. Call it before there is another thread.
+/// Makes the allocator return free memory to the kernel. By default glibc has one arena per thread
+/// and retains more after large frees, which doubled the memory of a worker with thousands of
+/// servers. Call this before starting any thread.
 pub fn give_back_heap() {
     #[cfg(target_env = "gnu")]
-    // SAFETY: it changes settings of the allocator, before there is another thread.
+    // SAFETY: changes allocator settings before any other thread exists.
     unsafe {
         libc::mallopt(libc::M_ARENA_MAX, 1);
         libc::mallopt(libc::M_TRIM_THRESHOLD, FREE_BYTES);
     }
 }
 
-/// Gives back to the kernel the heap that is free between what is in use (malloc_trim(3)): a change of thousands of servers needs more than what it leaves.
+/// Returns free pages in the middle of the heap to the kernel (malloc_trim(3)). A change to
+/// thousands of servers briefly needs much more memory than its result.
 pub fn give_back_free() {
     #[cfg(target_env = "gnu")]
-    // SAFETY: it may be called at any time.
+    // SAFETY: `malloc_trim` may be called at any time.
     unsafe {
         libc::malloc_trim(0);
     }
 }
 
-/// Locks what this process has touched and what it touches from now on, and touches some heap and stack, so that there is room.
+/// Locks current and future pages as they are touched, and pre-faults spare heap and stack.
 ///
 /// # Errors
-/// Memory cannot be locked: not permitted, or a limit.
+/// Locking is not permitted or exceeds a limit.
 pub fn lock() -> io::Result<()> {
     let all = MlockAllFlags::CURRENT | MlockAllFlags::FUTURE;
     match mlockall(all | MlockAllFlags::ONFAULT) {
-        // A kernel before 4.4.
+        // Kernels before 4.4 lack `MCL_ONFAULT`.
         Err(Errno::INVAL) => mlockall(all)?,
         result => result?,
     }
@@ -76,16 +81,16 @@ pub fn lock() -> io::Result<()> {
     Ok(())
 }
 
-/// Touches some heap and stack of the calling thread, so that there is room: each thread of a program has both for itself.
+/// Pre-faults spare heap and stack for the calling thread.
 pub fn make_room() {
     touch_heap(THREAD_HEAP_BYTES);
     touch_stack();
 }
 
-/// How many pages of this process had to be found or made when they were touched.
+/// The number of minor and major page faults of this process.
 pub fn page_faults() -> u64 {
     let mut usage = std::mem::MaybeUninit::<libc::rusage>::zeroed();
-    // SAFETY: the pointer is to a live local of the right type, which is all numbers, so that zeros are a value of it too.
+    // SAFETY: the pointer refers to a live `rusage`, for which all zeros is a valid value.
     let usage = unsafe {
         libc::getrusage(libc::RUSAGE_SELF, usage.as_mut_ptr());
         usage.assume_init()
@@ -93,7 +98,7 @@ pub fn page_faults() -> u64 {
     u64::try_from(usage.ru_minflt.saturating_add(usage.ru_majflt)).unwrap_or(0)
 }
 
-/// A part of the program, or of a library, that is mapped from its file and cannot be written: code and constants.
+/// A read-only, file-backed segment of the binary or a library: code and constants.
 struct Segment {
     begin: usize,
     bytes: usize,
@@ -107,15 +112,17 @@ impl Segment {
     fn split(&self) -> io::Result<()> {
         for offset in (0..self.bytes).step_by(2 * PIECE_BYTES) {
             let bytes = PIECE_BYTES.min(self.bytes - offset);
-            // Mappings of different properties are not merged. This property changes nothing: the agent's processes leave no core dump.
-            // SAFETY: whole pages of a mapping that this program consists of; what is not dumped does not change.
+            // Adjacent mappings with different flags are not merged. `MADV_DONTDUMP` has no other
+            // effect, since the agent never dumps core. SAFETY: whole pages of this program's own
+            // mapping, whose contents do not change.
             unsafe { madvise(self.at(offset), bytes, Advice::LinuxDontDump)? };
         }
         Ok(())
     }
 
     fn forget(&self) -> io::Result<()> {
-        // SAFETY: the segment cannot be written, and relocations are made in segments that can: its pages are read from its file again, with the same contents.
+        // SAFETY: the segment is read-only and has no relocations, so its pages are re-read from
+        // the file unchanged.
         unsafe { madvise(self.at(0), self.bytes, Advice::LinuxDontNeed)? };
         Ok(())
     }
@@ -123,12 +130,14 @@ impl Segment {
 
 fn program_segments() -> Vec<Segment> {
     unsafe extern "C" fn add(info: *mut libc::dl_phdr_info, _size: usize, found: *mut c_void) -> libc::c_int {
-        // SAFETY: both pointers are valid during the call (dl_iterate_phdr(3)), and the second is the one that is given below.
+        // SAFETY: both pointers are valid during the call (dl_iterate_phdr(3)); the second is the
+        // vector passed below.
         let (info, found) = unsafe { (&*info, &mut *found.cast::<Vec<Segment>>()) };
-        // SAFETY: the loader says that there are so many.
+        // SAFETY: the loader provides `dlpi_phnum` headers.
         let headers = unsafe { std::slice::from_raw_parts(info.dlpi_phdr, info.dlpi_phnum.into()) };
         for header in headers.iter().filter(|header| header.p_type == libc::PT_LOAD && header.p_flags & libc::PF_W == 0) {
-            // What is loaded below its own addresses, as a kernel's vdso may be, has a difference that wraps.
+            // The load offset wraps for an object mapped below its link address, as the vDSO can
+            // be.
             let begin = info.dlpi_addr.wrapping_add(header.p_vaddr) as usize;
             let aligned = begin.next_multiple_of(PAGE_BYTES);
             let bytes = (header.p_memsz as usize).saturating_sub(aligned - begin);
@@ -137,15 +146,16 @@ fn program_segments() -> Vec<Segment> {
         0
     }
     let mut found = Vec::new();
-    // SAFETY: the callback gets the pointer that belongs to it, and nobody else uses the vector meanwhile.
+    // SAFETY: the callback gets the pointer type it expects, and has exclusive access to the
+    // vector.
     unsafe { libc::dl_iterate_phdr(Some(add), (&raw mut found).cast()) };
     found
 }
 
-/// Memory that is given back to the kernel would have to be got again at a bad moment.
+/// Stops the allocator from releasing memory, which might have to be faulted back in at a bad time.
 fn keep_heap() {
     #[cfg(target_env = "gnu")]
-    // SAFETY: it changes settings of the allocator, before there is another thread.
+    // SAFETY: changes allocator settings before any other thread exists.
     unsafe {
         libc::mallopt(libc::M_TRIM_THRESHOLD, libc::c_int::MAX);
         libc::mallopt(libc::M_MMAP_THRESHOLD, MAPPED_BYTES);
@@ -171,7 +181,7 @@ mod tests {
     use super::*;
     use std::process::Command;
 
-    /// How much of the program's segments is in memory.
+    /// Resident size of the program's segments.
     fn program_kb() -> u64 {
         let segments = program_segments();
         let (mut inside, mut sum) = (false, 0);
@@ -186,8 +196,8 @@ mod tests {
     }
 
     #[test]
-    fn a_program_that_is_forgotten_has_less_in_memory_and_goes_on() {
-        // In a process of its own: tests beside it would bring back what is forgotten.
+    fn dropping_program_pages_lowers_rss() {
+        // Needs its own process: concurrent tests would fault the pages back in.
         let test = "base::io::memory::tests::a_start_is_forgotten";
         let output = Command::new(std::env::current_exe().unwrap()).args(["--exact", test, "--ignored"]).output().unwrap();
         let said = String::from_utf8_lossy(&output.stdout);
@@ -195,11 +205,11 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "runs in a process of its own, which the test above starts"]
+    #[ignore = "runs in a child process of the test above"]
     fn a_start_is_forgotten() {
-        // Constants of the whole program, so that there is something to forget.
+        // Touch every page, so that there is something to drop.
         for segment in program_segments() {
-            // SAFETY: it is mapped and can be read.
+            // SAFETY: the segment is mapped and readable.
             let bytes = unsafe { std::slice::from_raw_parts(segment.at(0).cast::<u8>(), segment.bytes) };
             black_box(bytes.iter().step_by(PAGE_BYTES).fold(0_u8, |sum, byte| sum.wrapping_add(*byte)));
         }
@@ -212,8 +222,8 @@ mod tests {
     }
 
     #[test]
-    fn pages_that_are_touched_are_counted() {
-        // More than malloc keeps for itself (mallopt(3): at most 32 MiB): it is the kernel's, and nothing has touched it.
+    fn page_faults_are_counted() {
+        // Above malloc's largest mmap threshold (32 MiB), so these are fresh, untouched pages.
         let mut memory = vec![0_u8; 64 << 20];
         let before = page_faults();
         memory.iter_mut().step_by(PAGE_BYTES).for_each(|byte| *byte = black_box(1));

@@ -1,4 +1,4 @@
-//! The part of `base` that touches files, memory and the rights of the process.
+//! Utilities for files, process memory and privileges.
 
 pub mod durable;
 pub mod inherit;

@@ -4,17 +4,16 @@ use std::{collections::BTreeMap, fs};
 
 const FILE: &str = "/etc/services";
 
-/// What ports are called on this machine. Where the file is not there, no port has a name.
+/// This machine's port names. Empty if `/etc/services` is missing.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct PortNames {
-    /// By protocol and port, the name.
+    /// Name by protocol and port.
     names: BTreeMap<(String, u16), String>,
-    /// By protocol and name or alias, the port.
+    /// Port by protocol and name or alias.
     ports: BTreeMap<(String, String), u16>,
 }
 
 impl PortNames {
-    /// Reads the file.
     pub fn load() -> Self {
         fs::read_to_string(FILE).map_or_else(|_| Self::default(), |text| Self::read(&text))
     }
@@ -35,12 +34,11 @@ impl PortNames {
         read
     }
 
-    /// The name of a port.
     pub fn name(&self, protocol: &str, port: u16) -> Option<&str> {
         self.names.get(&(protocol.to_owned(), port)).map(String::as_str)
     }
 
-    /// The port that is called so.
+    /// Looks up a port by name or alias.
     pub fn port(&self, protocol: &str, name: &str) -> Option<u16> {
         self.ports.get(&(protocol.to_owned(), name.to_owned())).copied()
     }
@@ -51,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_and_aliases_lead_to_ports_and_the_first_name_counts() {
+    fn aliases_resolve_and_first_name_wins() {
         let read =
             PortNames::read("# a comment\nhttp\t80/tcp\twww # WorldWideWeb\nwww-old 80/tcp\ndomain 53/udp\nodd\nodd2 x/tcp\n");
         assert_eq!((read.name("tcp", 80), read.name("udp", 80)), (Some("http"), None));

@@ -1,7 +1,8 @@
-//! Gives up, for good, every right that the process does not need.
+//! Permanently drops every privilege that the process does not need.
 //!
-//! Capabilities belong to a thread (capabilities(7)), so this is called before there is a second thread. The process stays uid 0: it uses root's files,
-//! the sysctls of the network and the worker's process as their owner, without a capability.
+//! Capabilities are per thread (capabilities(7)), so drop them before starting a second thread. The
+//! process keeps uid 0: file ownership alone gives it access to root's files, the network sysctls
+//! and the worker process.
 
 use caps::{CapSet, Capability, CapsHashSet, errors::CapsError};
 use rustix::{
@@ -10,38 +11,36 @@ use rustix::{
 };
 use std::io;
 
-/// A capability that a process needs, and what does not work without it.
+/// A required capability, and a description of what fails without it.
 pub type NeededCapability = (Capability, &'static str);
 
-/// What guard and worker need.
+/// Capabilities of the guard and the worker.
 pub const AGENT: [NeededCapability; 3] = [
-    (Capability::CAP_NET_ADMIN, "ipvs, addresses and sysctls cannot be changed"),
-    (Capability::CAP_NET_RAW, "vips cannot be announced"),
-    (Capability::CAP_NET_BIND_SERVICE, "ports below 1024 cannot be listened on"),
+    (Capability::CAP_NET_ADMIN, "IPVS, addresses and sysctls cannot be changed"),
+    (Capability::CAP_NET_RAW, "VIPs cannot be announced"),
+    (Capability::CAP_NET_BIND_SERVICE, "ports below 1024 cannot be bound"),
 ];
 
-/// What the script runner needs.
+/// Capabilities of the script runner.
 pub const SCRIPT_RUNNER: [NeededCapability; 3] = [
     (Capability::CAP_SETUID, "scripts cannot be run as another user"),
     (Capability::CAP_SETGID, "scripts cannot be run in another group"),
     (Capability::CAP_KILL, "scripts that hang cannot be killed"),
 ];
 
-/// How much memory a process may lock by default (`MLOCK_LIMIT`, `include/uapi/linux/resource.h`).
+/// The kernel's default limit on locked memory (`MLOCK_LIMIT` in `include/uapi/linux/resource.h`).
 const ORDINARY_LOCKED_BYTES: u64 = 8 << 20;
 
-/// Why rights could not be given up. The agent does not run with more than it needs.
+/// Failure to drop privileges. This is fatal: the agent never runs with more than it needs.
 #[derive(Debug, thiserror::Error)]
 pub enum PrivilegeError {
     /// Capabilities could not be read or changed.
-    #[error("cannot give up capabilities: {0}")]
+    #[error("cannot drop capabilities: {0}")]
     Capabilities(String),
     /// `no_new_privs`, core dumps or dumpability could not be set.
     #[error("cannot {doing}")]
     Process {
-        /// What was tried.
         doing: &'static str,
-        /// Why it failed.
         #[source]
         source: io::Error,
     },
@@ -53,7 +52,8 @@ impl From<CapsError> for PrivilegeError {
     }
 }
 
-/// Lowers the limits that a service manager may have raised for the guard, for this process and what it starts: real-time scheduling, locked memory.
+/// Lowers the real-time and locked-memory limits, which a service manager may have raised for the
+/// guard. Child processes inherit the result.
 pub fn take_back_limits() {
     let lower = |resource, most: u64| {
         let limit = getrlimit(resource);
@@ -65,38 +65,40 @@ pub fn take_back_limits() {
     lower(Resource::Memlock, ORDINARY_LOCKED_BYTES);
 }
 
-/// Removes the limit of locked memory, so that no capability is needed to lock it. Returns whether the limit is gone.
+/// Lifts the locked-memory limit, so that locking needs no capability. Returns true on success.
 pub fn unlimit_locked_memory() -> bool {
     let _ = setrlimit(Resource::Memlock, Rlimit { current: None, maximum: None });
     getrlimit(Resource::Memlock).current.is_none()
 }
 
-/// Lets this process have as many files open as it may at most. Each probe is a socket; the limit that most processes have is for those that use `select`.
+/// Raises the open-file limit to its hard maximum. Each probe needs a socket, and the usual soft
+/// limit only exists for programs that use `select`.
 pub fn allow_many_files() {
     let limit = getrlimit(Resource::Nofile);
-    // To go up to the maximum needs no privilege.
+    // Raising the soft limit to the hard limit needs no privilege.
     let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
 }
 
-/// The first of `needs` that the calling thread does not have and will never have.
+/// Returns the first of `needs` that is missing from the calling thread's permitted set.
 ///
 /// # Errors
-/// Its capabilities cannot be read.
+/// The capabilities cannot be read.
 pub fn missing(needs: &[NeededCapability]) -> Result<Option<NeededCapability>, PrivilegeError> {
     let has = caps::read(None, CapSet::Permitted)?;
     Ok(needs.iter().find(|(capability, _)| !has.contains(capability)).copied())
 }
 
-/// Keeps `needs` and `besides` of the calling thread's capabilities and gives up the rest, so that no program that it starts gets them back.
-/// Keeps the memory of this process, which contains keys, out of core dumps and debuggers.
+/// Drops all capabilities of the calling thread except `needs` and `extra`, so that child processes
+/// cannot regain them. Also disables core dumps and ptrace, since memory contains keys.
 ///
-/// If a capability of `needs` is missing (an unprivileged container), it logs what will not work, and goes on.
+/// If one of `needs` is missing, as in an unprivileged container, logs what will fail and
+/// continues.
 ///
 /// # Errors
-/// Something cannot be given up. Do not go on then.
+/// A privilege cannot be dropped. The caller must exit.
 pub fn give_up(needs: &[NeededCapability], besides: &[Capability]) -> Result<(), PrivilegeError> {
     hide_memory()?;
-    set_no_new_privs(true).map_err(process("forbid new privileges"))?;
+    set_no_new_privs(true).map_err(process("set no_new_privs"))?;
     let had = caps::read(None, CapSet::Permitted)?;
     let wanted: CapsHashSet = needs.iter().map(|(capability, _)| *capability).chain(besides.iter().copied()).collect();
     let kept: CapsHashSet = wanted.intersection(&had).copied().collect();
@@ -108,24 +110,24 @@ pub fn give_up(needs: &[NeededCapability], besides: &[Capability]) -> Result<(),
     for (capability, without) in needs.iter().filter(|(capability, _)| !kept.contains(capability)) {
         tracing::warn!(%capability, without, "capability is missing: run the agent as root");
     }
-    tracing::debug!(kept = listed(&kept), "gave up all other capabilities");
+    tracing::debug!(kept = listed(&kept), "dropped all other capabilities");
     Ok(())
 }
 
-/// Forbids core dumps and ptrace, whatever the limits were.
+/// Disables core dumps and ptrace.
 fn hide_memory() -> Result<(), PrivilegeError> {
     let none = Rlimit { current: Some(0), maximum: Some(0) };
-    setrlimit(Resource::Core, none).map_err(process("switch core dumps off"))?;
-    set_dumpable_behavior(DumpableBehavior::NotDumpable).map_err(process("keep debuggers out"))
+    setrlimit(Resource::Core, none).map_err(process("disable core dumps"))?;
+    set_dumpable_behavior(DumpableBehavior::NotDumpable).map_err(process("disable ptrace"))
 }
 
-/// Narrows the bounding set, which needs a capability. Without that capability, `no_new_privs` alone keeps programs that are started from getting
-/// more than this thread has.
+/// Narrows the bounding set, which needs `CAP_SETPCAP`. Without it, `no_new_privs` alone keeps
+/// child processes from gaining capabilities.
 fn narrow_bounding_set(wanted: &CapsHashSet, had: &CapsHashSet) -> Result<(), PrivilegeError> {
     if !had.contains(&Capability::CAP_SETPCAP) {
         return Ok(());
     }
-    // The effective set counts here, and a parent may have emptied it.
+    // The kernel checks the effective set, which a parent may have cleared.
     caps::raise(None, CapSet::Effective, Capability::CAP_SETPCAP)?;
     for capability in caps::runtime::thread_all_supported() {
         if !wanted.contains(&capability) {
@@ -150,7 +152,7 @@ mod tests {
     use super::*;
     use std::{collections::BTreeMap, process::Command};
 
-    /// Set in the child that gives up its rights: the test process must keep its own.
+    /// Set in the child that drops its privileges; the test process must keep its own.
     const CHILD: &str = "LVS_AGENT_TEST_PRIVILEGE";
     const TEST: &str = "base::io::privilege::tests::what_is_given_up_stays_given_up_in_this_process_and_in_what_it_starts";
 
@@ -166,7 +168,7 @@ mod tests {
         u64::from_str_radix(text, 16).unwrap()
     }
 
-    /// Runs in a process of its own, with whatever rights the tests have: all as root, none as a user.
+    /// Runs in a child process with the privileges of the test run: all as root, none otherwise.
     #[test]
     fn what_is_given_up_stays_given_up_in_this_process_and_in_what_it_starts() {
         if std::env::var_os(CHILD).is_none() {
@@ -199,7 +201,7 @@ mod tests {
         assert_eq!(hex(status(&ours)["CapEff"]), kept);
         assert_eq!(getrlimit(Resource::Core), Rlimit { current: Some(0), maximum: Some(0) });
         assert_eq!(rustix::process::dumpable_behavior().unwrap(), DumpableBehavior::NotDumpable);
-        // Another time finds nothing to give up.
+        // Dropping again is harmless.
         give_up(&AGENT, &[]).unwrap();
     }
 }

@@ -1,4 +1,4 @@
-//! Characters that are unsafe on a terminal, and those that are mistaken for ASCII or not seen.
+//! Detects characters that are unsafe on a terminal, invisible, or easily mistaken for ASCII.
 
 use std::{borrow::Cow, fmt};
 

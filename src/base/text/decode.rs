@@ -62,7 +62,7 @@ fn utf32(bytes: &[u8], unit: fn([u8; 4]) -> u32) -> Text {
     collect(units.iter().copied().map(unit).map(char::from_u32), rest)
 }
 
-/// `rest` is the incomplete unit at the end of a file that was cut off.
+/// `rest` is the incomplete code unit at the end of a truncated file.
 fn collect(chars: impl Iterator<Item = Option<char>>, rest: &[u8]) -> Text {
     let mut text = Text { content: String::new(), is_lossy: false };
     for decoded in chars.chain((!rest.is_empty()).then_some(None)) {

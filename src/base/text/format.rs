@@ -32,7 +32,7 @@ pub enum Format {
     AgentFile,
 }
 
-/// Every format shows itself within this many lines.
+/// Number of lines searched for a characteristic one.
 const SAMPLE_LINES: usize = 2000;
 
 impl Format {
@@ -54,7 +54,7 @@ impl Format {
             let format = Self::of_line(prompt::strip(line).unwrap_or(line).trim())?;
             Some((end - line.trim_start().len(), format))
         });
-        // One of our files stays ours when a foreign line is pasted into it.
+        // An lvs-agent file is still recognised when a foreign line was pasted into it.
         found.min_by_key(|(_, format)| !matches!(format, Self::ClusterFile | Self::AgentFile))
     }
 
@@ -90,7 +90,7 @@ impl fmt::Display for Format {
         f.write_str(match self {
             Format::Keepalived => "keepalived.conf",
             Format::Ldirectord => "ldirectord.cf",
-            Format::Heartbeat => "a file of heartbeat",
+            Format::Heartbeat => "a heartbeat configuration file",
             Format::Haproxy => "haproxy.cfg",
             Format::Nginx => "nginx.conf",
             Format::IpvsListing => "the output of `ipvsadm -L`",

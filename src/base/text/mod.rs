@@ -1,4 +1,4 @@
-//! Text as people save, type and paste it. Shared by every reader of files and by all output.
+//! Handles text as users save, type and paste it. Used by all file readers and all output.
 
 pub mod characters;
 mod decode;

@@ -1,6 +1,5 @@
 //! Recognises the shell prompt in a line that was copied from a terminal.
 
-/// No prompt is longer.
 const MAX_PROMPT_CHARS: usize = 160;
 
 /// Returns the command after the prompt, if the line begins with one.
@@ -21,7 +20,7 @@ pub fn strip(line: &str) -> Option<&str> {
         _ if first.contains('@') || first.contains(":~") || first.contains(":/") => {
             has_gap || first == prompt || prompt.ends_with(']')
         }
-        // `bash-5.1#`, but not a TOML header with a comment behind it.
+        // `bash-5.1#`, but not a TOML header followed by a comment.
         _ => has_gap && first == prompt && first.starts_with(char::is_alphabetic),
     };
     (is_plain && is_prompt).then(|| command.trim_start())

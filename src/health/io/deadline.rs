@@ -1,4 +1,4 @@
-//! The timeout that all steps of a probe share, and why a probe did not pass.
+//! The deadline that all steps of a probe share, and the probe error type.
 
 use crate::{
     health::hysteresis::Grade,
@@ -12,7 +12,6 @@ use std::{
 };
 use tokio::time::{Instant, timeout_at};
 
-/// The timeout that all steps of a probe share.
 #[derive(Clone, Copy, Debug)]
 pub struct ProbeDeadline {
     pub(super) whole: Duration,
@@ -20,9 +19,9 @@ pub struct ProbeDeadline {
 }
 
 impl ProbeDeadline {
-    /// Waits for one step of a probe. `step` names it in the reason of a timeout.
+    /// Runs one step of a probe under the deadline. `step` names it in a timeout reason.
     ///
-    /// An `async fn` would have room for `work` twice, for its argument and for what it awaits, and steps are within steps.
+    /// Not an `async fn`, which would store `work` twice; nested steps would multiply that size.
     pub(super) fn with<T>(
         self,
         step: &str,
@@ -32,13 +31,13 @@ impl ProbeDeadline {
         timeout_at(self.until, work).map(move |ended| ended.unwrap_or_else(timeout))
     }
 
-    /// The fault of a probe that ran out of time. `detail` follows the timeout in the text.
+    /// The error of a probe that timed out. `detail` is appended to the message.
     pub(super) fn timeout(self, detail: String) -> ProbeFault {
         ProbeFault::of(Cause::Timeout { after_ms: self.whole.as_millis(), detail })
     }
 }
 
-/// The reason of a probe that passed, with a warning about the server if there is one.
+/// The reason for a passing probe, with an optional warning about the server.
 pub(super) fn passed(response: impl Into<String>, note: Option<Cause>) -> Reason {
     [Cause::Passed(response.into())].into_iter().chain(note).map(Reason::from).collect()
 }
@@ -60,12 +59,12 @@ impl ProbeFault {
         Self::of(Cause::BadResponse(what.into()))
     }
 
-    /// The probe was not made, for a passing reason on this node.
+    /// The probe was skipped because of a transient problem on this node.
     pub(super) fn skipped(why: impl ToString) -> Self {
         Self { grade: Grade::NotAsked, what: Cause::Skipped(why.to_string()).into() }
     }
 
-    /// The fault that an error of a socket for datagrams means.
+    /// Classifies an error of a datagram socket.
     pub(super) fn of_datagrams(error: &Error) -> Self {
         match error.kind() {
             ErrorKind::ConnectionRefused => Self::of(Cause::PortUnreachable),
@@ -73,9 +72,9 @@ impl ProbeFault {
         }
     }
 
-    /// The fault that an error means with which a socket was made, or one for datagrams was connected: nothing is sent then, the kernel only looks up the
-    /// route. Later the same error may come from a router on the way. To a node without any address of the server's family there is no route either, and
-    /// the kernel may lack the family.
+    /// Classifies an error from creating a socket or connecting a datagram socket. Nothing has been
+    /// sent at that point, so "unreachable" means that this node has no route; later it could come
+    /// from a router. A missing address family also counts as no route.
     pub(super) fn of_route(error: &Error) -> Self {
         let lacks = [libc::EHOSTUNREACH, libc::ENETUNREACH, libc::EADDRNOTAVAIL, libc::EAFNOSUPPORT];
         match error.raw_os_error() {
@@ -84,7 +83,8 @@ impl ProbeFault {
         }
     }
 
-    /// The fault that an error of the system means. For want of descriptors, ports or memory on this node, the probe counts as not made.
+    /// Classifies a system error. The probe is skipped if this node is out of descriptors, ports or
+    /// memory.
     pub(super) fn of_system(error: &Error) -> Self {
         let lacks = [libc::EMFILE, libc::ENFILE, libc::ENOBUFS, libc::ENOMEM, libc::EADDRNOTAVAIL, libc::EAGAIN];
         if error.raw_os_error().is_some_and(|code| lacks.contains(&code)) {
@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_same_error_is_this_nodes_fault_where_only_a_route_was_looked_up_and_a_failure_elsewhere() {
+    fn unreachable_is_local_only_during_route_lookup() {
         for code in [libc::ENETUNREACH, libc::EHOSTUNREACH] {
             let error = Error::from_raw_os_error(code);
             assert_eq!(ProbeFault::of_route(&error), ProbeFault::of(Cause::NoRoute));

@@ -1,4 +1,4 @@
-//! A connection on which a probe sends and waits, by TCP, TLS or UDP, and the steps of a cluster file.
+//! A TCP, TLS or UDP connection for send/expect probes, and the `steps` check built on it.
 
 use super::{
     deadline::{ProbeFault, passed},
@@ -25,15 +25,15 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-/// Most bytes that are kept while a step waits for its answer. Each that arrives has the expression
-/// tried again, so a server that sends byte after byte can cause the square of it in work.
+/// Maximum bytes buffered while a step waits for a match. The pattern is retried on every read, so
+/// a server that sends single bytes causes quadratic work.
 const MAX_ANSWER_BYTES: usize = 16 << 10;
-/// Most characters that are shown of an answer.
+/// Maximum characters of a response shown in a reason.
 const MAX_SHOWN_CHARS: usize = 80;
 /// Time for the server to close its side. Closing with unread data resets the connection, which
 /// servers log.
 const LINGER: Duration = Duration::from_millis(50);
-/// Most bytes that are discarded meanwhile.
+/// Maximum bytes discarded while lingering.
 const MAX_DISCARDED_BYTES: u64 = 256 << 10;
 
 trait Wire: AsyncRead + AsyncWrite + Unpin + Send {}
@@ -49,7 +49,7 @@ pub(super) struct Dialogue<'a> {
     line: Line,
     /// The address of the probe's socket.
     pub(super) local: SocketAddr,
-    /// The server has ended the connection.
+    /// True once the server has closed the connection.
     pub(super) is_closed: bool,
     /// Bytes that have arrived since the last match.
     received: Vec<u8>,
@@ -61,7 +61,7 @@ pub(super) struct Dialogue<'a> {
     secrets: Vec<&'a [u8]>,
 }
 
-/// Takes all steps of a check whose files have been read.
+/// Runs all steps of a check whose secret files are already resolved.
 pub(super) async fn probe(way: ProbeWay<'_>, check: &StepsCheck) -> Result<Reason, ProbeFault> {
     let sent = check.steps.iter().filter_map(|step| if let Step::Send(bytes) = step { Some(bytes.as_slice()) } else { None });
     let mut dialogue = Dialogue::connect(way, check.transport, sent.collect()).await?;
@@ -78,7 +78,7 @@ pub(super) async fn probe(way: ProbeWay<'_>, check: &StepsCheck) -> Result<Reaso
         }
     }
     let expects = check.steps.iter().any(|step| matches!(step, Step::Expect { .. } | Step::ExpectBytes(_)));
-    let what = if expects { "answered as expected" } else { dialogue.not_refused().await? };
+    let what = if expects { "response matched" } else { dialogue.not_refused().await? };
     dialogue.close(what).await
 }
 
@@ -98,7 +98,7 @@ impl<'a> Dialogue<'a> {
     pub(super) async fn start_tls(mut self, settings: &TlsCheck) -> Result<Self, ProbeFault> {
         let Line::Stream(stream) = self.line else { return Err(ProbeFault::failed("this check has no TLS")) };
         let (stream, note) = tls::start(stream, settings, None, &self.way).await?;
-        // Plain text must not count as having arrived by TLS.
+        // Plain text must not count as having arrived over TLS.
         self.received.clear();
         Ok(Self { line: Line::Stream(Box::new(stream)), note, is_unconfirmed: true, ..self })
     }
@@ -115,7 +115,7 @@ impl<'a> Dialogue<'a> {
         self.way.deadline.with("sending", sending).await
     }
 
-    /// Waits until `length` finds a whole message in the bytes that have arrived, and takes it.
+    /// Reads until `length` finds a complete message in the buffer, and returns that message.
     pub(super) async fn message(&mut self, length: impl Fn(&[u8]) -> Option<usize>) -> Result<Vec<u8>, ProbeFault> {
         loop {
             match length(&self.received) {
@@ -125,13 +125,13 @@ impl<'a> Dialogue<'a> {
         }
     }
 
-    /// Ends the connection in order, and passes with `what`.
+    /// Closes the connection gracefully and returns a passing result with this summary.
     pub(super) async fn close(self, what: &str) -> Result<Reason, ProbeFault> {
         if let Line::Stream(mut stream) = self.line {
             let deadline = self.way.deadline.until;
             let until = if self.is_unconfirmed { deadline } else { deadline.min(Instant::now() + LINGER) };
             let closing = async {
-                // After an error here, an alert may still wait to be read.
+                // Even if this fails, a TLS alert may still be waiting to be read.
                 let _ = stream.shutdown().await;
                 copy(&mut stream.take(MAX_DISCARDED_BYTES), &mut sink()).await
             };
@@ -149,7 +149,7 @@ impl<'a> Dialogue<'a> {
         let (wanted, unless) = (compiled(pattern)?, unless.map(compiled).transpose()?);
         loop {
             if unless.as_ref().is_some_and(|unless| unless.is_match(&self.received)) {
-                return Err(ProbeFault::failed(format!("the answer is {}", self.shown(&self.received))));
+                return Err(ProbeFault::failed(format!("unexpected response: {}", self.shown(&self.received))));
             }
             if let Some(end) = wanted.find(&self.received) {
                 self.received.drain(..end);
@@ -168,7 +168,7 @@ impl<'a> Dialogue<'a> {
                 }
                 Some(false) => {
                     return Err(ProbeFault::failed(format!(
-                        "the answer is {}, not {pattern}",
+                        "unexpected response: {}, expected {pattern}",
                         hex(&self.masked(&self.received))
                     )));
                 }
@@ -177,11 +177,11 @@ impl<'a> Dialogue<'a> {
         }
     }
 
-    /// Waits for more. `wanted` is the expectation of a step, for the reason of a failure.
+    /// Reads more data. `wanted` is the current step's pattern, for error messages.
     async fn receive(&mut self, wanted: Option<&str>) -> Result<(), ProbeFault> {
         let wanted = wanted.map(|wanted| format!(" while waiting for {wanted:?}")).unwrap_or_default();
         if self.received.len() >= MAX_ANSWER_BYTES {
-            return Err(ProbeFault::failed(format!("{MAX_ANSWER_BYTES} bytes of answer{wanted}")));
+            return Err(ProbeFault::failed(format!("response exceeds {MAX_ANSWER_BYTES} bytes{wanted}")));
         }
         let mut bytes = [0; 4096];
         let reading = async {
@@ -191,19 +191,20 @@ impl<'a> Dialogue<'a> {
             }
         };
         let read = match timeout_at(self.way.deadline.until, reading).await {
-            // Data that is ready is read even after the deadline, so an endless answer needs this test.
+            // `timeout_at` still returns ready data after the deadline, so an endless response
+            // needs this check.
             Ok(read) if Instant::now() < self.way.deadline.until => read,
             Ok(_) | Err(_) => {
                 let so_far = self.shown(&self.received);
-                return Err(self.way.deadline.timeout(format!("{wanted}; the answer so far is {so_far}")));
+                return Err(self.way.deadline.timeout(format!("{wanted}; received so far: {so_far}")));
             }
         };
-        // Many servers close a TLS connection without saying so by TLS.
+        // Many servers close a TLS connection without `close_notify`.
         let read = read.or_else(|error| if error.kind() == ErrorKind::UnexpectedEof { Ok(0) } else { Err(error) });
         match (read, &self.line) {
             (Ok(0), Line::Stream(_)) => {
                 self.is_closed = true;
-                Err(ProbeFault::failed(format!("connection closed{wanted}; the answer is {}", self.shown(&self.received))))
+                Err(ProbeFault::failed(format!("connection closed{wanted}; received: {}", self.shown(&self.received))))
             }
             (Ok(count), _) => {
                 self.is_unconfirmed = false;
@@ -217,12 +218,13 @@ impl<'a> Dialogue<'a> {
         }
     }
 
-    /// A server that need not answer is up unless its machine sends ICMP "port unreachable".
+    /// Without an expected response, a UDP server is up unless its host sends ICMP "port
+    /// unreachable".
     async fn not_refused(&mut self) -> Result<&'static str, ProbeFault> {
         let Line::Datagrams(socket) = &self.line else { return Ok("connected") };
         match timeout_at(self.way.deadline.until, socket.recv(&mut [0; 1])).await {
             Err(_) => Ok("not refused"),
-            Ok(Ok(_)) => Ok("answered"),
+            Ok(Ok(_)) => Ok("responded"),
             Ok(Err(error)) => Err(self.fault(&error)),
         }
     }
@@ -234,15 +236,15 @@ impl<'a> Dialogue<'a> {
         }
     }
 
-    /// The start of an answer, which is all that can be shown, without secrets.
+    /// The displayable prefix of a response, with secrets masked.
     fn masked(&self, answer: &[u8]) -> Vec<u8> {
         masked(&answer[..answer.len().min(8 * MAX_SHOWN_CHARS)], &self.secrets)
     }
 
-    /// The first line of an answer, for people. Of a binary one the texts in it, or else the bytes.
+    /// Renders a response for a reason: its first line, the printable parts of binary data, or hex.
     pub(super) fn shown(&self, answer: &[u8]) -> String {
         if answer.is_empty() {
-            return "empty".to_owned();
+            return "nothing".to_owned();
         }
         let answer = self.masked(answer);
         let text = String::from_utf8_lossy(&answer);

@@ -1,4 +1,4 @@
-//! The DNS check: a name server answers a question (RFC 1035).
+//! The DNS check (RFC 1035).
 
 use super::{deadline::ProbeFault, way::ProbeWay};
 use crate::{
@@ -15,10 +15,10 @@ use domain::{
 use std::str::FromStr;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// Longest answer by UDP; a query without EDNS gets 512 bytes at most.
+/// Receive buffer size. A query without EDNS gets at most 512 bytes.
 const MAX_DATAGRAM_BYTES: usize = 4096;
 
-/// Passes with an answer that has no error, and the record that is wanted.
+/// Passes if the response has no error code and contains the expected record, if any.
 pub(super) async fn probe(way: ProbeWay<'_>, check: &DnsCheck) -> Result<String, ProbeFault> {
     let query = query(check, rand::random()).map_err(ProbeFault::failed)?;
     let asking = async {
@@ -39,13 +39,13 @@ async fn by_udp(way: ProbeWay<'_>, check: &DnsCheck, query: &Message<Vec<u8>>) -
         let answer = Message::from_octets(&bytes[..count]);
         let is_truncated = answer.is_ok_and(|answer| answer.header().tc() && answer.header().id() == query.header().id());
         match judged(query, &bytes[..count], check) {
-            // As dig does (RFC 7766 §4).
+            // Retry over TCP, as dig does (RFC 7766 §4).
             None | Some(Err(_)) if is_truncated => {
-                let labelled = |fault: ProbeFault| ProbeFault { what: fault.what.labelled("truncated, and by TCP"), ..fault };
+                let labelled = |fault: ProbeFault| ProbeFault { what: fault.what.labelled("truncated, retried over TCP"), ..fault };
                 return by_tcp(way, check, query).await.map_err(labelled);
             }
             Some(result) => return result.map_err(ProbeFault::failed),
-            // It is a late answer to another question.
+            // A late response to another query.
             None => {}
         }
     }
@@ -53,55 +53,55 @@ async fn by_udp(way: ProbeWay<'_>, check: &DnsCheck, query: &Message<Vec<u8>>) -
 
 async fn by_tcp(way: ProbeWay<'_>, check: &DnsCheck, query: &Message<Vec<u8>>) -> Result<String, ProbeFault> {
     let mut stream = way.connect().await?;
-    let length = u16::try_from(query.as_slice().len()).expect("a question has some hundred bytes");
+    let length = u16::try_from(query.as_slice().len()).expect("a query is a few hundred bytes");
     let exchange = async {
         stream.write_all(&[&length.to_be_bytes(), query.as_slice()].concat()).await?;
         let mut answer = vec![0; usize::from(stream.read_u16().await?)];
         stream.read_exact(&mut answer).await.map(|_| answer)
     };
     let answer = exchange.await.map_err(|error| match error.kind() {
-        std::io::ErrorKind::UnexpectedEof => ProbeFault::failed("connection closed before the end of the answer"),
+        std::io::ErrorKind::UnexpectedEof => ProbeFault::failed("connection closed before the end of the response"),
         _ => ProbeFault::of_system(&error),
     })?;
-    judged(query, &answer, check).unwrap_or_else(|| Err("it is no answer to the question".to_owned())).map_err(ProbeFault::failed)
+    judged(query, &answer, check).unwrap_or_else(|| Err("response does not match the query".to_owned())).map_err(ProbeFault::failed)
 }
 
-/// The question of a check.
+/// Builds the query of a check.
 ///
 /// # Errors
-/// Says why there is none.
+/// The name or record type is invalid.
 pub fn query(check: &DnsCheck, id: u16) -> Result<Message<Vec<u8>>, String> {
     let name = Name::<Vec<u8>>::from_str(&check.name).map_err(|error| format!("{}: {error}", check.name))?;
-    let record = Rtype::from_str(&check.record).map_err(|_| format!("{} is no type of record", check.record))?;
+    let record = Rtype::from_str(&check.record).map_err(|_| format!("{} is not a record type", check.record))?;
     let mut message = MessageBuilder::new_vec();
     message.header_mut().set_id(id);
     message.header_mut().set_rd(true);
     let mut question = message.question();
-    question.push((name, record, Class::IN)).map_err(|_| "the question is too long".to_owned())?;
+    question.push((name, record, Class::IN)).map_err(|_| "query is too long".to_owned())?;
     Ok(question.into_message())
 }
 
-/// What an answer says of the server; `None` if it is none to this question.
+/// Evaluates a response. Returns `None` if it does not belong to this query.
 pub fn judged(query: &Message<Vec<u8>>, answer: &[u8], check: &DnsCheck) -> Option<Result<String, String>> {
     let answer = Message::from_octets(answer).ok().filter(|answer| answer.is_answer(query))?;
     let code = answer.header().rcode();
     if code != Rcode::NOERROR {
-        return Some(Err(format!("the answer is {code}")));
+        return Some(Err(format!("response code {code}")));
     }
-    let Some(wanted) = &check.answer else { return Some(Ok("answered".to_owned())) };
+    let Some(wanted) = &check.answer else { return Some(Ok("responded".to_owned())) };
     Some(match records(&answer, &check.record) {
-        Err(error) => Err(format!("the answer is broken: {error}")),
+        Err(error) => Err(format!("malformed response: {error}")),
         Ok(records) if records.iter().any(|record| is_same(&check.record, record, wanted)) => {
-            Ok("answered as expected".to_owned())
+            Ok("response matched".to_owned())
         }
-        Ok(records) if records.is_empty() => Err(format!("the answer has no {} record", check.record)),
+        Ok(records) if records.is_empty() => Err(format!("response has no {} record", check.record)),
         Ok(records) => {
-            Err(format!("the answer is {}", records.iter().take(4).map(|record| plain(record)).collect::<Vec<_>>().join(", ")))
+            Err(format!("unexpected response: {}", records.iter().take(4).map(|record| plain(record)).collect::<Vec<_>>().join(", ")))
         }
     })
 }
 
-/// The records of the type that is asked for, as zone files write them, in an order that does not change from answer to answer.
+/// The records of the queried type in zone-file syntax, sorted so that the reason text is stable.
 fn records(answer: &Message<&[u8]>, wanted: &str) -> Result<Vec<String>, domain::base::wire::ParseError> {
     let mut found = Vec::new();
     for record in answer.answer()?.limit_to::<AllRecordData<_, ParsedName<_>>>() {
@@ -114,7 +114,7 @@ fn records(answer: &Message<&[u8]>, wanted: &str) -> Result<Vec<String>, domain:
     Ok(found)
 }
 
-/// Without the last dot of names, and in lower case.
+/// Lower-cases a record and strips the trailing dot of names.
 fn plain(record: &str) -> String {
     record
         .split_whitespace()

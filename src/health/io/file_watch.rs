@@ -1,4 +1,5 @@
-//! Tells which files that checks read may say something else now (inotify(7)). What it misses is seen at the check's interval.
+//! Watches the files of `file` checks with inotify(7). Anything it misses is picked up at the
+//! check's interval.
 
 use crate::rules::Target;
 use rustix::{
@@ -23,41 +24,42 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-/// Room for some events at once: each has a name of 255 bytes at most.
+/// Holds several events; each has a name of at most 255 bytes.
 const BUFFER_BYTES: usize = 4096;
-/// A path may lead elsewhere without a word of the kernel: by another link, or after a directory further up was replaced. So often it is followed anew,
+/// Interval for re-resolving paths. inotify does not report a changed symlink or a replaced
+/// ancestor directory.
 const LOOK: Duration = Duration::from_secs(10);
-/// and so often while a directory is not there.
+/// The same while a directory is missing.
 const LOOK_FOR_MISSING: Duration = Duration::from_secs(1);
 
-/// The kernel's numbers for the directories that it watches now; those that are not there have none.
+/// Watch descriptors by directory. Missing directories have no entry.
 type Found = BTreeMap<PathBuf, i32>;
 
-/// The files, and what the kernel watches for them: their directories, since a file may be replaced by another, and not be there yet.
+/// Watches the parent directories of files, since a file may be replaced or not exist yet.
 #[derive(Debug, Default)]
 pub struct FileWatch {
     files: BTreeMap<PathBuf, BTreeSet<Target>>,
-    /// `None` before there is a file.
+    /// Created with the first file.
     inotify: Option<AsyncFd<OwnedFd>>,
     watched: Found,
-    /// Paths are followed by a thread of its own: a network file system that is gone may keep it for as long as it likes.
+    /// Paths are resolved on a blocking thread, since a dead network file system can hang
+    /// indefinitely.
     looking: Option<JoinHandle<Found>>,
-    /// When they are followed next; `None`: at once.
+    /// Time of the next rescan. `None` means immediately.
     next_look: Option<Instant>,
 }
 
-/// What there is to do.
+/// The reason for a wakeup.
 enum Woken {
-    /// The kernel tells of changes.
+    /// inotify events are ready.
     Events,
-    /// Paths were followed. `None`: the thread has panicked.
+    /// A rescan finished. `None` if its thread panicked.
     Looked(Option<Found>),
-    /// Paths are to be followed.
     LookIsDue,
 }
 
 impl FileWatch {
-    /// Watches these files from now on, each for the targets that it tells of.
+    /// Replaces the watched files. Each maps to the targets that depend on it.
     pub fn set(&mut self, files: BTreeMap<PathBuf, BTreeSet<Target>>) {
         self.files = files;
         let wanted = self.directories();
@@ -68,11 +70,11 @@ impl FileWatch {
         }
         self.take_found(found);
         if self.inotify.is_none() && !self.files.is_empty() {
-            self.inotify = open().map_err(|error| tracing::debug!(%error, "no inotify: files are read at each interval")).ok();
+            self.inotify = open().map_err(|error| tracing::debug!(%error, "inotify is unavailable; files are only read at each interval")).ok();
         }
     }
 
-    /// The targets whose files may have changed since the last time. Cancel-safe: nothing is taken before all of it is returned.
+    /// Waits for changes and returns the targets whose files may have changed. Cancel-safe.
     pub async fn changed(&mut self) -> BTreeSet<Target> {
         loop {
             let changed = match self.woken().await {
@@ -111,10 +113,11 @@ impl FileWatch {
                 sleep_until(at).await;
             }
         };
-        // All arms are cancel-safe: readiness stays until it is cleared, and what the thread has found until it is taken.
+        // All arms are cancel-safe: readiness and the thread's result persist until they are
+        // consumed.
         tokio::select! {
             ready = inotify.readable() => match ready {
-                // Before the taking: what comes after the last look makes it ready anew.
+                // Clear before reading, so that a later event makes it ready again.
                 Ok(mut ready) => {
                     ready.clear_ready();
                     Woken::Events
@@ -130,7 +133,7 @@ impl FileWatch {
         self.files.keys().filter_map(|file| file.parent()).map(Path::to_path_buf).collect()
     }
 
-    /// Has all paths followed anew.
+    /// Starts re-resolving all paths.
     fn look(&mut self) {
         self.next_look = Some(Instant::now() + LOOK);
         let Some(Ok(inotify)) = self.inotify.as_ref().map(|inotify| inotify.get_ref().try_clone()) else { return };
@@ -138,14 +141,14 @@ impl FileWatch {
         self.looking = Some(spawn_blocking(move || watch(&inotify, directories)));
     }
 
-    /// The kernel watches these now. Who has files in directories that are others than before: they may say something else.
+    /// Installs new watch descriptors. Returns the targets whose directory has changed identity.
     fn take_found(&mut self, found: Found) -> BTreeSet<Target> {
         let former = std::mem::replace(&mut self.watched, found);
         let numbers: BTreeSet<i32> = self.watched.values().copied().collect();
         let gone: BTreeSet<i32> = former.values().copied().filter(|number| !numbers.contains(number)).collect();
         for number in gone {
             if let Some(inotify) = &self.inotify {
-                // It is gone already if its directory is.
+                // Fails harmlessly if the directory was deleted.
                 inotify::remove_watch(inotify.get_ref(), number).ok();
             }
         }
@@ -164,7 +167,7 @@ impl FileWatch {
                 Ok(event) if event.events().contains(ReadFlags::QUEUE_OVERFLOW) => {
                     changed.extend(self.files.values().flatten().cloned());
                 }
-                // Its path leads to another one now, or to none.
+                // The directory was moved or deleted.
                 Ok(event) if event.events().intersects(ReadFlags::IGNORED | ReadFlags::MOVE_SELF) => {
                     elsewhere.insert(event.wd());
                 }
@@ -188,9 +191,9 @@ impl FileWatch {
     }
 }
 
-/// Has the kernel watch these directories. One that it watches already keeps its number.
+/// Adds watches for these directories. An already watched one keeps its descriptor.
 fn watch(inotify: &impl AsFd, directories: BTreeSet<PathBuf>) -> Found {
-    // A file counts as changed once it is whole: written and closed, or moved to its name.
+    // Report only complete files: closed after writing, or renamed into place.
     let changes = WatchFlags::CLOSE_WRITE | WatchFlags::MOVE | WatchFlags::DELETE | WatchFlags::MOVE_SELF | WatchFlags::ONLYDIR;
     let number = |path: PathBuf| inotify::add_watch(inotify, &path, changes).ok().map(|number| (path, number));
     directories.into_iter().filter_map(number).collect()
@@ -198,7 +201,7 @@ fn watch(inotify: &impl AsFd, directories: BTreeSet<PathBuf>) -> Found {
 
 fn open() -> io::Result<AsyncFd<OwnedFd>> {
     let inotify = inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC)?;
-    // SAFETY: an `OwnedFd` keeps its descriptor open, and the same, for as long as it lives.
+    // SAFETY: an `OwnedFd` keeps the same descriptor open for its whole lifetime.
     Ok(unsafe { AsyncFd::register_with_interest(inotify, Interest::READABLE) }?)
 }
 
@@ -223,12 +226,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_file_that_is_written_replaced_or_removed_is_told_also_in_a_directory_that_comes_later() {
+    async fn write_rename_and_delete_are_reported() {
         let dir = folder("files");
         let mut watch = FileWatch::default();
         let file = |name: &str, server| (dir.join(name), BTreeSet::from([target(server)]));
         watch.set([file("r1", "r1"), file("r2", "r2"), file("later/r3", "r3")].into());
-        assert_eq!(changed(&mut watch).await, ["r1", "r2"], "they may have been written before they were watched");
+        assert_eq!(changed(&mut watch).await, ["r1", "r2"], "files may have changed before the watch began");
         fs::write(dir.join("r1"), "1").unwrap();
         assert_eq!(changed(&mut watch).await, ["r1"]);
         fs::write(dir.join("other"), "2").unwrap();
@@ -246,7 +249,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_directory_that_takes_the_place_of_another_is_watched_in_its_stead() {
+    async fn replaced_directory_is_watched() {
         let dir = folder("moved");
         let (now, next) = (dir.join("now"), dir.join("next"));
         fs::create_dir(&now).unwrap();
@@ -256,8 +259,8 @@ mod tests {
         assert_eq!(changed(&mut watch).await, ["r1"]);
         fs::rename(&now, dir.join("former")).unwrap();
         fs::rename(&next, &now).unwrap();
-        assert_eq!(changed(&mut watch).await, ["r1"], "it is another file, or none");
-        // The next one is told once the new directory is watched.
+        assert_eq!(changed(&mut watch).await, ["r1"], "the path names another file now");
+        // Later writes are reported once the new directory is watched.
         while watch.watched.is_empty() {
             assert_eq!(changed(&mut watch).await, ["r1"]);
         }

@@ -1,4 +1,4 @@
-//! Files of this node that a check needs: certificates, keys, passwords.
+//! Reads the local files that a check needs: certificates, keys and passwords.
 
 use super::{
     deadline::{ProbeDeadline, ProbeFault},
@@ -22,9 +22,9 @@ use std::{
 use tokio::sync::Semaphore;
 use zeroize::Zeroizing;
 
-/// Longest file. A bundle with all CAs that browsers know has a quarter of a megabyte.
+/// Maximum file size. A bundle of all public CAs is about 250 kB.
 const MAX_BYTES: u64 = 1 << 20;
-/// Files read at a time. One that hangs, as on a network file system that is gone, holds up a thread for as long as it hangs.
+/// Maximum concurrent reads. A read on a dead network file system blocks its thread indefinitely.
 const MAX_READING: usize = 8;
 
 static READING: std::sync::LazyLock<Arc<Semaphore>> = std::sync::LazyLock::new(|| Arc::new(Semaphore::new(MAX_READING)));
@@ -35,7 +35,7 @@ pub(super) async fn read(path: &str, deadline: ProbeDeadline) -> Result<Vec<u8>,
     read.map_err(|error| unable(format!("cannot read {path} on this node: {error}")))
 }
 
-/// Does something with a file that may hang.
+/// Runs a file operation that may block, under the probe's deadline.
 pub(super) async fn with<T: Send + 'static>(
     path: &str,
     deadline: ProbeDeadline,
@@ -51,7 +51,7 @@ pub(super) async fn with<T: Send + 'static>(
         done.await.map_err(ProbeFault::skipped)
     };
     let late =
-        |fault: ProbeFault| if fault.grade == Grade::Failed { unable(format!("{path} cannot be read in time")) } else { fault };
+        |fault: ProbeFault| if fault.grade == Grade::Failed { unable(format!("timeout while reading {path}")) } else { fault };
     deadline.with("reading files", working).await.map_err(late)
 }
 
@@ -59,18 +59,18 @@ fn whole(path: &str) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     plain_file::open(path)?.take(MAX_BYTES + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > MAX_BYTES {
-        return Err(io::Error::other(format!("it is longer than {MAX_BYTES} bytes")));
+        return Err(io::Error::other(format!("file is larger than {MAX_BYTES} bytes")));
     }
     Ok(bytes)
 }
 
-/// The password in a file, if the check names one.
+/// Reads the password file, if the check names one.
 pub(super) async fn password(path: Option<&str>, deadline: ProbeDeadline) -> Result<Option<Zeroizing<Vec<u8>>>, ProbeFault> {
     let Some(path) = path else { return Ok(None) };
     Ok(Some(Zeroizing::new(value(path, secrets::password, deadline).await?)))
 }
 
-/// The check with the content of its [`SecretFile`]s inline.
+/// Returns the check with the contents of its [`SecretFile`]s inlined.
 pub(super) async fn resolved(kind: &CheckKind, deadline: ProbeDeadline) -> Result<CheckKind, ProbeFault> {
     let path = |file: &SecretFile| file.path().display().to_string();
     let mut kind = kind.clone();
@@ -110,5 +110,5 @@ pub(super) async fn resolved(kind: &CheckKind, deadline: ProbeDeadline) -> Resul
 }
 
 async fn value<T>(path: &str, parse: fn(&[u8]) -> FileValue<T>, deadline: ProbeDeadline) -> Result<T, ProbeFault> {
-    parse(&Zeroizing::new(read(path, deadline).await?)).map_err(|wanted| unable(format!("{path} must hold {wanted}")))
+    parse(&Zeroizing::new(read(path, deadline).await?)).map_err(|wanted| unable(format!("{path} must contain {wanted}")))
 }

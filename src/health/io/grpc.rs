@@ -1,6 +1,7 @@
-//! The gRPC check: the service `grpc.health.v1.Health` says that the server serves.
+//! The gRPC check, which calls `grpc.health.v1.Health/Check`.
 //!
-//! Its two messages have one field each (github.com/grpc/grpc-proto, `grpc/health/v1/health.proto`), so they are written and read here.
+//! Both messages have a single field (github.com/grpc/grpc-proto, `grpc/health/v1/health.proto`),
+//! so they are encoded by hand.
 
 use super::{
     deadline::{ProbeFault, passed},
@@ -17,11 +18,11 @@ use hyper::{
 };
 use tokio::io::{AsyncRead, AsyncWrite};
 
-/// An answer has seven bytes.
+/// A normal response has seven bytes.
 const MAX_ANSWER_BYTES: usize = 1024;
 const SERVING: u8 = 1;
 
-/// Passes if the server serves.
+/// Passes if the status is `SERVING`.
 pub(super) async fn probe(way: ProbeWay<'_>, check: &ProtocolCheck) -> Result<Reason, ProbeFault> {
     let service = check.name.as_deref().unwrap_or_default();
     let stream = way.connect().await?;
@@ -52,13 +53,13 @@ async fn ask<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     version_2(way, stream, request, judge).await
 }
 
-/// `HealthCheckRequest { service }`, behind a byte for "not compressed" and the length.
+/// Encodes `HealthCheckRequest { service }`, prefixed by the "not compressed" byte and the length.
 fn question(service: &str) -> Vec<u8> {
     let length = u8::try_from(service.len()).expect("the cluster file limits names to 253 bytes");
     let mut message = Vec::new();
     if length > 0 {
         message.push(0x0a);
-        // Seven bits a byte, the lowest first.
+        // Varint: seven bits per byte, least significant first.
         if length > 127 {
             message.extend([length | 0x80, 1])
         } else {
@@ -66,13 +67,13 @@ fn question(service: &str) -> Vec<u8> {
         }
         message.extend_from_slice(service.as_bytes());
     }
-    let bytes = u32::try_from(message.len()).expect("it has some hundred bytes");
+    let bytes = u32::try_from(message.len()).expect("the message is a few hundred bytes");
     [&[0][..], &bytes.to_be_bytes(), &message].concat()
 }
 
 async fn judge(response: Response<Incoming>) -> Result<&'static str, ProbeFault> {
     if response.status() != 200 {
-        return Err(ProbeFault::failed(format!("status {}, want 200", response.status().as_u16())));
+        return Err(ProbeFault::failed(format!("status {}, expected 200", response.status().as_u16())));
     }
     let status =
         |headers: &hyper::HeaderMap| headers.get("grpc-status").map(|code| String::from_utf8_lossy(code.as_bytes()).into_owned());
@@ -83,12 +84,12 @@ async fn judge(response: Response<Incoming>) -> Result<&'static str, ProbeFault>
             Err(error) => ProbeFault::failed(error.to_string()),
         }
     })?;
-    let code = body.trailers().and_then(status).or(at_once).ok_or_else(|| ProbeFault::failed("the answer is not one of gRPC"))?;
+    let code = body.trailers().and_then(status).or(at_once).ok_or_else(|| ProbeFault::failed("not a gRPC response"))?;
     match (code.as_str(), body.to_bytes().as_ref()) {
         ("0", [0, _, _, _, _, 0x08, SERVING, ..]) => Ok("serving"),
         ("0", _) => Err(ProbeFault::failed("not serving")),
-        ("5", _) => Err(ProbeFault::failed("the server does not know this service (gRPC status 5)")),
-        ("12", _) => Err(ProbeFault::failed("the server has no grpc.health.v1.Health (gRPC status 12)")),
+        ("5", _) => Err(ProbeFault::failed("unknown service (gRPC status 5)")),
+        ("12", _) => Err(ProbeFault::failed("grpc.health.v1.Health is not implemented (gRPC status 12)")),
         (code, _) => Err(ProbeFault::failed(format!("gRPC status {}", code.chars().take(20).collect::<String>()))),
     }
 }
@@ -98,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_question_is_framed_and_its_length_may_take_two_bytes() {
+    fn request_is_framed_with_varint_length() {
         assert_eq!(question(""), [0; 5]);
         assert_eq!(question("ab"), [0, 0, 0, 0, 4, 0x0a, 2, b'a', b'b']);
         assert_eq!(question(&"a".repeat(200))[..8], [0, 0, 0, 0, 203, 0x0a, 0xc8, 1]);

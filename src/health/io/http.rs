@@ -1,4 +1,4 @@
-//! The HTTP check: each request is answered with an expected status and body, and the response arrives whole.
+//! The HTTP check: each request must get a complete response with the expected status and body.
 
 mod body;
 pub(super) mod client;
@@ -35,28 +35,28 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-/// The user agent of probes, and of the posts that tell of events: operators recognise both by it in their logs.
+/// The `User-Agent` of probes and webhook requests, by which operators recognise them in logs.
 pub(super) static AGENT: LazyLock<String> = LazyLock::new(|| format!("lvs-agent/{}", build::version()));
 
-/// Most redirects that are followed for one request.
+/// Maximum number of redirects followed for one request.
 const MAX_REDIRECTS: usize = 10;
 
-/// A response that is no failure.
+/// A response that is not a failure.
 enum Outcome {
-    /// The final one, with its status.
+    /// The final response, with its status.
     Accepted(u16),
-    /// One to follow, with its status and `Location`.
+    /// A redirect to follow, with its status and `Location`.
     Redirect(u16, Vec<u8>),
 }
 
 impl Outcome {
-    /// The body of a redirect is read, but not judged.
+    /// The body of a redirect is read but not checked.
     fn body_check<'a>(&self, wanted: &'a HttpRequest) -> BodyCheck<'a> {
         BodyCheck::of(matches!(self, Self::Accepted(_)).then_some(wanted))
     }
 }
 
-/// Passes with the status of each request. The check's files have been read.
+/// Runs all requests and returns their statuses. Secret files must already be resolved.
 pub(super) async fn probe(way: ProbeWay<'_>, check: &HttpCheck) -> Result<Reason, ProbeFault> {
     let (mut said, mut noted) = (Vec::new(), None);
     for request in check.requests() {
@@ -72,7 +72,7 @@ pub(super) async fn probe(way: ProbeWay<'_>, check: &HttpCheck) -> Result<Reason
     Ok(said.into_iter().map(Reason::from).collect())
 }
 
-/// Makes a request, and those that its redirects lead to.
+/// Sends a request and follows its redirects.
 async fn follow(way: ProbeWay<'_>, check: &HttpCheck, request: &HttpRequest) -> Result<(u16, Option<Cause>), ProbeFault> {
     let mut hop = Hop::first(way.address, check, request);
     for redirects in 0..=MAX_REDIRECTS {
@@ -95,7 +95,8 @@ async fn ask(way: ProbeWay<'_>, version: HttpVersion, hop: &Hop<'_>) -> Result<(
     let host = DnsName::try_from(hop.host_name()).ok().filter(|_| settings.server_name.is_none());
     let sni = host.map(|host| ServerName::DnsName(host.to_owned()));
     let (stream, note) = match tls::start_for(sni.clone(), stream, settings, protocol, &way).await {
-        // Some servers refuse the name, or have a trusted certificate only for their address.
+        // Retry without SNI: some servers reject the name, or have a trusted certificate only for
+        // their address.
         Err(fault) if sni.is_some() && Instant::now() < way.deadline.until => {
             let unnamed = async { tls::start(way.connect().await?, settings, protocol, &way).await };
             unnamed.await.map_err(|_| fault)?
@@ -122,7 +123,7 @@ async fn speak<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     outcome
 }
 
-/// The headers of both versions, in lower case.
+/// The request headers for both HTTP versions, in lower case.
 fn headers(request: &HttpRequest) -> impl Iterator<Item = (&str, String)> {
     // Servers may refuse these methods without a length (RFC 9110 §8.6).
     let has_body = request.send.is_some() || matches!(&*request.method, "POST" | "PUT" | "PATCH");
@@ -132,7 +133,7 @@ fn headers(request: &HttpRequest) -> impl Iterator<Item = (&str, String)> {
     usual.chain(request.headers.iter().map(|(name, value)| (name.as_str(), value.clone()))).chain(length)
 }
 
-/// Judges the head of a response.
+/// Evaluates the status and `Location` of a response.
 fn outcome(status: u16, location: Option<&[u8]>, wanted: &HttpRequest) -> Result<Outcome, ProbeFault> {
     if wanted.status.iter().any(|range| range.contains(status)) {
         return Ok(Outcome::Accepted(status));
@@ -141,7 +142,7 @@ fn outcome(status: u16, location: Option<&[u8]>, wanted: &HttpRequest) -> Result
         return Ok(Outcome::Redirect(status, location.to_vec()));
     }
     let wanted: Vec<String> = wanted.status.iter().map(StatusRange::to_string).collect();
-    Err(ProbeFault::failed(format!("status {status}, want {}", wanted.join(" or "))))
+    Err(ProbeFault::failed(format!("status {status}, expected {}", wanted.join(" or "))))
 }
 
 fn message_2(hop: &Hop<'_>) -> Result<Request<Full<Bytes>>, ProbeFault> {

@@ -1,4 +1,4 @@
-//! Asks the kernel whether a process listens at an address, by TCP or by UDP (sock_diag(7)): one look into its table of sockets.
+//! Checks whether a local process listens on a TCP or UDP address, with one sock_diag(7) lookup.
 
 use crate::model::check::steps::Transport;
 use netlink_packet_core::{NLM_F_REQUEST, NetlinkHeader, NetlinkMessage, NetlinkPayload};
@@ -10,12 +10,12 @@ use netlink_packet_sock_diag::{
 use netlink_sys::{Socket, SocketAddr as NetlinkAddr, protocols::NETLINK_SOCK_DIAG};
 use std::{io, net::SocketAddr};
 
-/// The kernel writes a socket's state with all that it tells unasked in a few hundred bytes.
+/// A response with the default attributes is a few hundred bytes.
 const ANSWER_BYTES: usize = 4096;
-/// Any socket at these addresses (`INET_DIAG_NOCOOKIE`).
+/// Matches any socket at the given addresses (`INET_DIAG_NOCOOKIE`).
 const ANY: [u8; 8] = [0xff; 8];
 
-/// A connection to the kernel.
+/// A sock_diag netlink socket.
 pub struct Listeners {
     socket: Socket,
     sequence: u32,
@@ -30,15 +30,15 @@ impl Listeners {
         let mut socket = Socket::new(NETLINK_SOCK_DIAG)?;
         socket.bind_auto()?;
         socket.connect(&NetlinkAddr::new(0, 0))?;
-        // The kernel answers within the call that asks.
+        // The kernel responds during the `send` call.
         socket.set_non_blocking(true)?;
         Ok(Self { socket, sequence: 0 })
     }
 
-    /// Whether a process listens there, for this address or for all.
+    /// Returns true if a socket listens on this address or on the wildcard address.
     ///
     /// # Errors
-    /// The kernel does not say.
+    /// The netlink request failed.
     pub fn has(&mut self, transport: Transport, place: SocketAddr) -> io::Result<bool> {
         self.sequence = self.sequence.wrapping_add(1);
         self.socket.send(&request(transport, place, self.sequence), 0)?;
@@ -47,7 +47,7 @@ impl Listeners {
             answer.clear();
             self.socket.recv(&mut answer, 0)?;
             let message = NetlinkMessage::<SockDiagMessage>::deserialize(&answer).map_err(io::Error::other)?;
-            // What an earlier question left behind.
+            // A leftover response to an earlier request.
             if message.header.sequence_number != self.sequence {
                 continue;
             }
@@ -57,7 +57,7 @@ impl Listeners {
                     error if error.raw_os_error() == Some(libc::ENOENT) => Ok(false),
                     error => Err(error),
                 },
-                _ => Err(io::Error::other("an answer of another kind")),
+                _ => Err(io::Error::other("unexpected netlink message")),
             };
         }
     }
@@ -70,8 +70,8 @@ fn request(transport: Transport, place: SocketAddr, sequence: u32) -> Vec<u8> {
         Transport::Tcp => {
             (IPPROTO_TCP, StateFlags::LISTEN, SocketId { source_port: port, source_address: address, cookie: ANY, ..id })
         }
-        // Here a socket's own address is the destination (`udp_dump_one` in net/ipv4/udp_diag.c). One that is connected to a client does not count: no source is
-        // given.
+        // For UDP the local address goes in the destination fields (`udp_dump_one` in
+        // net/ipv4/udp_diag.c). The empty source excludes connected sockets.
         Transport::Udp => {
             (IPPROTO_UDP, StateFlags::CLOSE, SocketId { destination_port: port, destination_address: address, cookie: ANY, ..id })
         }
@@ -91,10 +91,10 @@ mod tests {
     use super::*;
     use std::net::{TcpListener, UdpSocket};
 
-    /// `socket` is the one at `place`.
+    /// `socket` must be bound to `local`.
     fn is_found_until_it_is_closed<S>(transport: Transport, place: SocketAddr, socket: S) {
         let mut listeners = Listeners::open().unwrap();
-        // Where no other test listens.
+        // An address that no other test uses.
         let asked = if place.ip().is_unspecified() { SocketAddr::new([127, 3, 2, 2].into(), place.port()) } else { place };
         assert!(listeners.has(transport, asked).unwrap(), "{transport} {place}");
         drop(socket);

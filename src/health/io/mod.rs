@@ -1,4 +1,4 @@
-//! The probes themselves: each is one request and one result within its timeout, over the network or by a script.
+//! Probe implementations. Each makes one attempt and returns one result within its timeout.
 
 mod deadline;
 mod dialogue;

@@ -1,10 +1,11 @@
-//! What observers find of a server over time, and what the cluster must make of it. Each file in the folder `histories` is read; its first lines say how to write one.
+//! Runs the text files in `histories`: observer results over time, with the expected verdicts. The
+//! header of each file explains the format.
 
 use super::*;
 use crate::clock::BootInstant;
 use std::{fs, path::Path, time::Duration};
 
-/// The verdicts second by second, as letters. `rows`: names of members, each with what it finds.
+/// The verdict for each second, as letters. `rows` has each member's name and results.
 fn verdicts(rows: &[(&str, String)]) -> String {
     let always = ["d1", "d2", "r1", "r2"];
     let more = rows.iter().map(|(member, _)| *member).filter(|member| !always.contains(member) && !member.starts_with('x'));
@@ -32,14 +33,14 @@ fn verdicts(rows: &[(&str, String)]) -> String {
     (0..rows[0].1.len()).map(verdict).collect()
 }
 
-/// A line: a name, and letters with spaces wherever they help the eye.
+/// Parses a line: a name, then letters with optional spaces.
 fn row(line: &str) -> (&str, String) {
-    let (name, letters) = line.split_once(' ').unwrap_or_else(|| panic!("`{line}` is no name with letters behind it"));
+    let (name, letters) = line.split_once(' ').unwrap_or_else(|| panic!("`{line}` is not a name followed by letters"));
     (name, letters.split_whitespace().collect())
 }
 
 #[test]
-fn the_cluster_comes_to_the_verdicts_of_every_history() {
+fn histories_give_expected_verdicts() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/verdict/tests/histories");
     let mut held = 0;
     for entry in fs::read_dir(&folder).unwrap() {
@@ -49,8 +50,8 @@ fn the_cluster_comes_to_the_verdicts_of_every_history() {
         for history in lines.split(|line| line.trim().is_empty()).filter(|history| !history.is_empty()) {
             let place = format!("{}: {}", path.display(), history[0]);
             let mut rows: Vec<(&str, String)> = history[1..].iter().copied().map(row).collect();
-            let Some(("verdict", expected)) = rows.pop() else { panic!("{place}: the last line must be that of `verdict`") };
-            assert!(!rows.is_empty(), "{place}: nobody observes");
+            let Some(("verdict", expected)) = rows.pop() else { panic!("{place}: the last line must start with `verdict`") };
+            assert!(!rows.is_empty(), "{place}: no observers");
             assert!(rows.iter().all(|(_, letters)| letters.len() == expected.len()), "{place}: lines differ in length");
             assert_eq!(verdicts(&rows), expected, "{place}");
             held += 1;

@@ -1,4 +1,4 @@
-//! Servers that answer as real ones do, byte for byte, and servers that answer badly on purpose.
+//! Tests against recorded responses of real servers, and against misbehaving servers.
 
 use super::{Dialogue, Line, MAX_ANSWER_BYTES};
 use crate::{
@@ -24,7 +24,7 @@ use tokio::{
     time::Instant,
 };
 
-/// What a server waits for, and what it says then.
+/// The bytes that a server expects, and its response.
 type Turn = (&'static [u8], &'static [u8]);
 
 /// PostgreSQL declines TLS.
@@ -39,7 +39,7 @@ async fn play(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), turns: &[Turn]
     }
 }
 
-/// A server for one connection, with what it does in it.
+/// Starts a server that handles one connection with `act`.
 async fn serve<F: Future<Output = ()> + Send>(act: impl FnOnce(TcpStream) -> F + Send + 'static) -> (SocketAddr, JoinHandle<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -53,13 +53,13 @@ async fn serve<F: Future<Output = ()> + Send>(act: impl FnOnce(TcpStream) -> F +
 async fn plays(turns: &'static [Turn]) -> (SocketAddr, JoinHandle<()>) {
     serve(move |mut stream| async move {
         play(&mut stream, turns).await;
-        // Until the client goes.
+        // Wait for the client to disconnect.
         let _ = stream.read_to_end(&mut Vec::new()).await;
     })
     .await
 }
 
-/// Says one byte after the other, for as long as the client is there.
+/// Sends single bytes until the client disconnects.
 async fn drip(mut stream: TcpStream) {
     while stream.write_all(b"2").await.is_ok() {
         tokio::time::sleep(Duration::from_millis(5)).await;
@@ -85,7 +85,7 @@ async fn result(address: SocketAddr, kind: CheckKind) -> (Grade, String) {
 
 /// Recorded from the servers of Debian 12: Postfix 3.7, Dovecot 2.3, vsftpd 3.0, Leafnode 1.12, Redis 7.0, OpenLDAP 2.5, MariaDB 10.11, PostgreSQL 15.
 #[tokio::test]
-async fn dialogues_of_real_servers_pass() {
+async fn recorded_servers_pass() {
     const EHLO: &[u8] =
         b"250-vm\r\n250-PIPELINING\r\n250-SIZE 10240000\r\n250-VRFY\r\n250-ETRN\r\n250-STARTTLS\r\n250-ENHANCEDSTATUSCODES\r\n\
         250-8BITMIME\r\n250-DSN\r\n250-SMTPUTF8\r\n250 CHUNKING\r\n";
@@ -122,21 +122,21 @@ async fn dialogues_of_real_servers_pass() {
     ];
     for (asked, turns) in dialogues {
         let (address, server) = plays(turns).await;
-        assert_eq!(result(address, protocol(asked)).await, (Passed, "answered as expected".to_owned()), "{asked}");
+        assert_eq!(result(address, protocol(asked)).await, (Passed, "response matched".to_owned()), "{asked}");
         server.await.unwrap();
     }
 }
 
 #[tokio::test]
-async fn a_mail_server_that_knows_no_ehlo_is_greeted_by_helo() {
+async fn smtp_falls_back_to_helo() {
     const UNKNOWN: Turn = (b"EHLO lvs-agent\r\n", b"502 5.5.2 Error: command not recognized\r\n");
     let smtp = |starttls: bool| {
         let tls = starttls.then(TlsCheck::default);
         CheckKind::Protocol(ProtocolCheck { tls, starttls, ..ProtocolCheck::of(AppProtocol::Smtp) })
     };
     let (helo, quit): (Turn, Turn) = ((b"HELO lvs-agent\r\n", b"250 vm\r\n"), (b"QUIT\r\n", b"221 Bye\r\n"));
-    let passed = (Passed, "answered as expected");
-    let refused = (Failed, "the answer is \"502 5.5.2 Error: command not recognized\"");
+    let passed = (Passed, "response matched");
+    let refused = (Failed, "unexpected response: \"502 5.5.2 Error: command not recognized\"");
     for (after, starttls, expected) in [
         (vec![helo, quit], false, passed),
         (vec![(helo.0, UNKNOWN.1)], false, refused),
@@ -146,7 +146,7 @@ async fn a_mail_server_that_knows_no_ehlo_is_greeted_by_helo() {
         let (address, _server) = serve(move |mut stream| async move {
             play(&mut stream, &[(b"", b"220 vm\r\n"), UNKNOWN]).await;
             play(&mut stream, &after).await;
-            // Until the client goes.
+            // Wait for the client to disconnect.
             let _ = stream.read_to_end(&mut Vec::new()).await;
         })
         .await;
@@ -154,20 +154,20 @@ async fn a_mail_server_that_knows_no_ehlo_is_greeted_by_helo() {
     }
 }
 
-/// The refusals, too, are those of the real servers.
+/// These refusals are also recorded from real servers.
 #[tokio::test]
-async fn a_server_that_refuses_is_down_at_once_and_says_why() {
+async fn refusal_fails_at_once_with_the_servers_text() {
     let dialogues: [(AppProtocol, &'static [Turn], &str); 6] = [
         (
             AppProtocol::Smtp,
             &[(b"", b"421 4.3.2 All server ports are busy\r\n")],
-            "the answer is \"421 4.3.2 All server ports are busy\"",
+            "unexpected response: \"421 4.3.2 All server ports are busy\"",
         ),
-        (AppProtocol::Imap, &[(b"", b"* BYE Too many connections\r\n")], "the answer is \"* BYE Too many connections\""),
+        (AppProtocol::Imap, &[(b"", b"* BYE Too many connections\r\n")], "unexpected response: \"* BYE Too many connections\""),
         (
             AppProtocol::Redis,
             &[(b"*1\r\n$4\r\nPING\r\n", b"-NOAUTH Authentication required.\r\n")],
-            "the answer is \"-NOAUTH Authentication required.\"",
+            "unexpected response: \"-NOAUTH Authentication required.\"",
         ),
         (
             AppProtocol::Mysql,
@@ -189,12 +189,12 @@ async fn a_server_that_refuses_is_down_at_once_and_says_why() {
 }
 
 #[tokio::test]
-async fn hostile_answers_end_at_the_timeout_or_the_bound() {
+async fn hostile_responses_hit_timeout_or_size_limit() {
     let (address, _server) = serve(drip).await;
     let answer = ask(address, steps(vec![expect("^220 ")]), 200).await;
     assert!(
         answer.grade == Failed
-            && answer.what.to_string().starts_with("timeout after 200 ms while waiting for \"^220 \"; the answer so far is \"2"),
+            && answer.what.to_string().starts_with("timeout after 200 ms while waiting for \"^220 \"; received so far: \"2"),
         "{}",
         answer.what
     );
@@ -204,14 +204,14 @@ async fn hostile_answers_end_at_the_timeout_or_the_bound() {
     let (address, _server) = serve(flood).await;
     assert_eq!(
         result(address, steps(vec![expect("^220 ")])).await,
-        (Failed, "16384 bytes of answer while waiting for \"^220 \"".to_owned())
+        (Failed, "response exceeds 16384 bytes while waiting for \"^220 \"".to_owned())
     );
 
     let (address, _server) = plays(&[]).await;
     let answer = ask(address, steps(vec![expect("^220 ")]), 100).await;
-    assert_eq!(answer.what, "timeout after 100 ms while waiting for \"^220 \"; the answer so far is empty");
+    assert_eq!(answer.what, "timeout after 100 ms while waiting for \"^220 \"; received so far: nothing");
 
-    // Each notice is a whole message, after which another one may follow.
+    // Each notice is a complete message, so the size limit never applies.
     let notices = |mut stream: TcpStream| async move {
         play(&mut stream, &[NO_TLS]).await;
         while stream.write_all(&b"N\0\0\0\x04".repeat(1000)).await.is_ok() {}
@@ -224,19 +224,19 @@ async fn hostile_answers_end_at_the_timeout_or_the_bound() {
     let (address, _server) = serve(|stream| async move { drop(stream) }).await;
     assert_eq!(
         result(address, steps(vec![expect("^220 ")])).await,
-        (Failed, "connection closed while waiting for \"^220 \"; the answer is empty".to_owned())
+        (Failed, "connection closed while waiting for \"^220 \"; received: nothing".to_owned())
     );
 }
 
 #[tokio::test]
-async fn of_an_answer_without_end_no_more_is_held_than_the_bound() {
+async fn endless_response_uses_bounded_memory() {
     let (source, whole) = (ProbeSource::default(), Duration::from_secs(1));
     let deadline = ProbeDeadline { whole, until: Instant::now() + whole };
     let way = ProbeWay { address: "127.0.0.1:1".parse().unwrap(), source: &source, deadline };
     let line = Line::Stream(Box::new(join(repeat(b'2'), sink())));
     let mut dialogue = Dialogue::new(way, line, way.address, Vec::new());
     assert!(dialogue.expect("^220 ", None).await.is_err());
-    // A vector that grows has room for twice of what is in it at most.
+    // A growing vector has at most twice the capacity that it needs.
     let held = dialogue.received.capacity();
     assert!(held <= 2 * MAX_ANSWER_BYTES, "{held} bytes");
 }
@@ -253,20 +253,20 @@ async fn an_echoed_payload_is_masked() {
     let (address, _server) = plays(&[(b"AUTH hunter2\r\n", b"-ERR bad password 'hunter2'\r\n")]).await;
     let refusal = Step::Expect { pattern: "^.OK".to_owned(), unless: Some("\n".to_owned()) };
     let (_, why) = result(address, steps(vec![Step::Send(b"AUTH hunter2\r\n".to_vec()), refusal])).await;
-    assert_eq!(why, "the answer is \"-ERR bad password '<redacted>'\"");
+    assert_eq!(why, "unexpected response: \"-ERR bad password '<redacted>'\"");
 }
 
 #[tokio::test]
-async fn bytes_are_compared_where_they_are_given() {
+async fn hex_pattern_ignores_wildcard_bytes() {
     let binary = || steps(vec![Step::Send(vec![1, 0xff]), Step::ExpectBytes("02 ?? 03".parse().unwrap()), expect("\\Aend")]);
     let (address, _server) = plays(&[(b"\x01\xff", b"\x02\x77\x03end")]).await;
-    assert_eq!(result(address, binary()).await, (Passed, "answered as expected".to_owned()));
+    assert_eq!(result(address, binary()).await, (Passed, "response matched".to_owned()));
     let (address, _server) = plays(&[(b"\x01\xff", b"\x02\x77\x04end")]).await;
-    assert_eq!(result(address, binary()).await, (Failed, "the answer is 02 77 04 65 6e 64, not 02 ?? 03".to_owned()));
+    assert_eq!(result(address, binary()).await, (Failed, "unexpected response: 02 77 04 65 6e 64, expected 02 ?? 03".to_owned()));
 }
 
 #[tokio::test]
-async fn by_udp_a_closed_port_is_told_and_silence_passes_where_no_answer_is_wanted() {
+async fn udp_passes_on_silence_and_fails_on_closed_port() {
     let udp = |more: Vec<Step>| {
         let steps = [vec![Step::Send(b"ping".to_vec())], more].concat();
         CheckKind::Steps(StepsCheck { transport: Transport::Udp, tls: None, steps })
@@ -283,14 +283,14 @@ async fn by_udp_a_closed_port_is_told_and_silence_passes_where_no_answer_is_want
         }
     };
     tokio::select! {
-        answer = result(address, udp(vec![expect("pong")])) => assert_eq!(answer, (Passed, "answered as expected".to_owned())),
+        answer = result(address, udp(vec![expect("pong")])) => assert_eq!(answer, (Passed, "response matched".to_owned())),
         () = answering => {}
     }
     drop(server);
     assert_eq!(result(address, udp(Vec::new())).await, (Failed, "port unreachable".to_owned()));
 }
 
-/// A certificate for `mail.example.org`, with its PEM file, which is removed at the end.
+/// A certificate for `mail.example.org` and its PEM file, which is removed on drop.
 struct Certificate {
     acceptor: tokio_rustls::TlsAcceptor,
     file: std::path::PathBuf,
@@ -320,14 +320,14 @@ impl Drop for Certificate {
 }
 
 #[tokio::test]
-async fn starttls_goes_on_by_tls_with_the_certificate_that_is_wanted() {
+async fn starttls_verifies_the_certificate() {
     let certificate = Certificate::new();
     let ca = certificate.file.to_str().unwrap().to_owned();
     let missing = "/nowhere/ca.pem".to_owned();
     let name = |name: &str| Some(name.to_owned());
     for (server_name, ca, expected) in [
-        (None, None, (Passed, "answered as expected")),
-        (name("mail.example.org"), Some(ca.clone()), (Passed, "answered as expected")),
+        (None, None, (Passed, "response matched")),
+        (name("mail.example.org"), Some(ca.clone()), (Passed, "response matched")),
         (
             name("www.example.org"),
             Some(ca),
@@ -352,7 +352,7 @@ async fn starttls_goes_on_by_tls_with_the_certificate_that_is_wanted() {
 }
 
 #[tokio::test]
-async fn steps_by_tcp_speak_tls_from_the_start_or_from_their_step_on() {
+async fn steps_use_tls_from_the_start_or_after_starttls() {
     let certificate = Certificate::new();
     let with_tls = |steps| CheckKind::Steps(StepsCheck { transport: Transport::Tcp, tls: Some(TlsCheck::default()), steps });
     let secret = || vec![Step::Send(b"ping".to_vec()), expect("^pong")];
@@ -364,10 +364,10 @@ async fn steps_by_tcp_speak_tls_from_the_start_or_from_their_step_on() {
             play(&mut acceptor.accept(stream).await.unwrap(), &[(b"ping", b"pong")]).await;
         })
         .await;
-        assert_eq!(result(address, with_tls(steps)).await, (Passed, "answered as expected".to_owned()));
+        assert_eq!(result(address, with_tls(steps)).await, (Passed, "response matched".to_owned()));
         server.await.unwrap();
     }
-    // The head of a record of 16 kB, and then its bytes one by one.
+    // Send the header of a 16 kB record, then its bytes one at a time.
     let (address, _server) = serve(|mut stream| async move {
         play(&mut stream, &[(b"", b"\x16\x03\x03\x40\x00")]).await;
         drip(stream).await;
@@ -378,7 +378,7 @@ async fn steps_by_tcp_speak_tls_from_the_start_or_from_their_step_on() {
 }
 
 #[tokio::test]
-async fn an_http_answer_that_comes_drip_by_drip_ends_at_the_timeout() {
+async fn slow_http_response_times_out() {
     let head = b"HTTP/1.1 200 OK\r\nContent-Length: 60000\r\n\r\n";
     for (begun, step) in [(&b"HTTP/1.1 200 OK\r\nX: "[..], "request"), (head, "response")] {
         let (address, _server) = serve(move |mut stream| async move {

@@ -1,4 +1,4 @@
-//! A small name server, asked by UDP and by TCP.
+//! Tests against a minimal name server, over UDP and TCP.
 
 use crate::{
     health::{
@@ -16,7 +16,8 @@ use tokio::{
     net::{TcpListener, UdpSocket},
 };
 
-/// The answer (RFC 1035 §4.1): `example.org` has two addresses, `none.example.org` has none, and there is no other name.
+/// Builds the response (RFC 1035 §4.1): `example.org` has two addresses, `none.example.org` has
+/// none, and no other name exists.
 fn answer(question: &[u8]) -> Vec<u8> {
     let begins = |name: &[u8]| question[12..].starts_with(name);
     let (code, addresses): (u8, &[u8]) = if begins(b"\x07example\x03org\0") {
@@ -31,13 +32,13 @@ fn answer(question: &[u8]) -> Vec<u8> {
     answer[3] = 0x80 | code;
     answer[7] = u8::try_from(addresses.len()).unwrap();
     for last in addresses {
-        // The name of the question, type A, class IN, a minute, four bytes.
+        // Pointer to the queried name, type A, class IN, TTL 60, four bytes of data.
         answer.extend_from_slice(&[0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 60, 0, 4, 10, 0, 0, *last]);
     }
     answer
 }
 
-/// Answers by UDP, but first another question, as one that comes late is.
+/// Serves UDP. Each response is preceded by a stray one with another ID.
 async fn by_udp() -> SocketAddr {
     let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
     let address = socket.local_addr().unwrap();
@@ -55,7 +56,7 @@ async fn by_udp() -> SocketAddr {
     address
 }
 
-/// Answers by TCP, of each answer all but the last `cut` bytes.
+/// Serves TCP, omitting the last `cut` bytes of each response.
 async fn by_tcp(cut: usize) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -78,15 +79,15 @@ async fn result(address: SocketAddr, transport: Transport, name: &str, wanted: O
 }
 
 #[tokio::test]
-async fn a_name_server_is_judged_by_its_answer_by_udp_and_by_tcp() {
+async fn responses_are_evaluated_over_udp_and_tcp() {
     for (transport, address) in [(Transport::Udp, by_udp().await), (Transport::Tcp, by_tcp(0).await)] {
         for (name, wanted, expected) in [
-            ("example.org", None, (Passed, "answered")),
-            ("example.org", Some("10.0.0.1"), (Passed, "answered as expected")),
-            ("example.org", Some("10.0.0.3"), (Failed, "the answer is 10.0.0.1, 10.0.0.2")),
-            ("none.example.org", None, (Passed, "answered")),
-            ("none.example.org", Some("10.0.0.1"), (Failed, "the answer has no A record")),
-            ("example.com", None, (Failed, "the answer is NXDOMAIN")),
+            ("example.org", None, (Passed, "responded")),
+            ("example.org", Some("10.0.0.1"), (Passed, "response matched")),
+            ("example.org", Some("10.0.0.3"), (Failed, "unexpected response: 10.0.0.1, 10.0.0.2")),
+            ("none.example.org", None, (Passed, "responded")),
+            ("none.example.org", Some("10.0.0.1"), (Failed, "response has no A record")),
+            ("example.com", None, (Failed, "response code NXDOMAIN")),
         ] {
             assert_eq!(result(address, transport, name, wanted).await, (expected.0, expected.1.to_owned()), "{transport} {name}");
         }
@@ -94,7 +95,7 @@ async fn a_name_server_is_judged_by_its_answer_by_udp_and_by_tcp() {
 }
 
 #[tokio::test]
-async fn a_truncated_answer_is_asked_for_by_tcp() {
+async fn truncated_response_is_retried_over_tcp() {
     let address = by_tcp(0).await;
     let socket = UdpSocket::bind(address).await.unwrap();
     tokio::spawn(async move {
@@ -107,7 +108,7 @@ async fn a_truncated_answer_is_asked_for_by_tcp() {
 }
 
 #[tokio::test]
-async fn an_answer_that_is_cut_is_none() {
+async fn incomplete_response_fails() {
     let (grade, what) = result(by_tcp(1).await, Transport::Tcp, "example.org", None).await;
-    assert_eq!((grade, &*what), (Failed, "connection closed before the end of the answer"));
+    assert_eq!((grade, &*what), (Failed, "connection closed before the end of the response"));
 }

@@ -1,4 +1,4 @@
-//! Compares the body of a response with a check. Compressed bodies are compared as they are.
+//! Matches a response body against a check. Compressed bodies are not decompressed.
 
 use super::super::deadline::ProbeFault;
 use crate::model::check::{http::HttpRequest, pattern::compile};
@@ -6,11 +6,11 @@ use data_encoding::HEXLOWER;
 use md5::{Digest, Md5};
 use ring::digest::{Context, SHA256};
 
-/// This much of a body is searched. It is read even if nothing is searched, so that servers do not
-/// log a client that hung up. The rest is read only for a sum.
+/// Size of the body prefix that is searched. It is read even without a pattern, so that servers do
+/// not log a client abort. The rest is read only for a checksum.
 const MAX_SEARCHED_BYTES: usize = 64 << 10;
 
-/// A body as far as it has arrived.
+/// Incremental check of a body.
 pub(super) struct BodyCheck<'a> {
     /// `None`: the check has no requirement for this body.
     wanted: Option<&'a HttpRequest>,
@@ -46,15 +46,15 @@ impl<'a> BodyCheck<'a> {
         for (pattern, must) in [(&wanted.body, true), (&wanted.body_not, false)] {
             let Some(pattern) = pattern else { continue };
             if compile(pattern).map_err(ProbeFault::failed)?.is_match(&self.start) != must {
-                let what = if must { "does not have" } else { "has" };
-                return Err(ProbeFault::failed(format!("the body {what} {pattern:?}")));
+                let what = if must { "does not match" } else { "matches forbidden pattern" };
+                return Err(ProbeFault::failed(format!("body {what} {pattern:?}")));
             }
         }
         let Some((md5, sha256)) = self.sums else { return Ok(()) };
         let (md5, sha256) = (HEXLOWER.encode(&md5.finalize()), HEXLOWER.encode(sha256.finish().as_ref()));
         for (wanted, found, name) in [(&wanted.md5, md5, "MD5"), (&wanted.sha256, sha256, "SHA-256")] {
             if wanted.as_ref().is_some_and(|wanted| *wanted != found) {
-                return Err(ProbeFault::failed(format!("the body has another {name} sum")));
+                return Err(ProbeFault::failed(format!("{name} checksum of the body differs")));
             }
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! Sends one request by HTTP/2 and has its response judged, within the probe's deadline.
+//! Sends one HTTP/2 request and evaluates its response within the probe's deadline.
 
 use super::super::{deadline::ProbeFault, way::ProbeWay};
 use hyper::{
@@ -18,13 +18,13 @@ use tokio::{
     task::JoinSet,
 };
 
-/// Most that a server may send by HTTP/2 before it is read, and longest list of headers.
+/// The flow-control window, and the maximum size of a header list.
 const MAX_WINDOW_BYTES: u32 = 64 << 10;
 
-/// The reason for a response that is not whole.
+/// The reason for a truncated response.
 pub(super) const CUT_SHORT: &str = "connection closed before the end of the response";
 
-/// By HTTP/2, from the first byte.
+/// Sends a request over HTTP/2 with prior knowledge.
 pub(in crate::health::io) async fn version_2<S, B, T, J>(
     way: ProbeWay<'_>,
     stream: S,
@@ -36,7 +36,7 @@ where
     B: Body<Data: Send, Error: Into<Box<dyn Error + Send + Sync>>> + Send + Unpin + 'static,
     J: Future<Output = Result<T, ProbeFault>>,
 {
-    // Dropped at the end of the probe, and with it whatever still waits for the server.
+    // Dropped when the probe ends, which aborts any task that still waits for the server.
     let tasks = Arc::new(Mutex::new(JoinSet::new()));
     let mut builder = http2::Builder::new(OfProbe(Arc::downgrade(&tasks)));
     builder.timer(TokioTimer::new()).max_header_list_size(MAX_WINDOW_BYTES);
@@ -47,7 +47,7 @@ where
     driven(connection, exchange(way, response, judge)).await
 }
 
-/// Runs what hyper wants to have run beside an HTTP/2 connection, for as long as the probe lasts.
+/// Runs hyper's background tasks for the duration of the probe.
 #[derive(Clone)]
 struct OfProbe(Weak<Mutex<JoinSet<()>>>);
 
@@ -68,7 +68,8 @@ async fn exchange<T, J: Future<Output = Result<T, ProbeFault>>>(
     way.deadline.with("response", judge(response)).await
 }
 
-/// The exchange proceeds only while the connection is polled. If the connection fails, its own error says why, and the exchange's does not.
+/// Polls the connection alongside the exchange. If the connection fails, its error is the more
+/// informative one.
 async fn driven<T>(
     connection: impl Future<Output = hyper::Result<()>>,
     exchange: impl Future<Output = Result<T, ProbeFault>>,
@@ -86,7 +87,7 @@ async fn driven<T>(
     }
 }
 
-/// Why there is no whole response.
+/// Converts a hyper error into a probe error.
 pub(in crate::health::io) fn broken(error: &hyper::Error) -> ProbeFault {
     let system = error.source().and_then(|source| source.downcast_ref::<std::io::Error>());
     let cut = error.is_incomplete_message() || system.is_some_and(|error| error.kind() == std::io::ErrorKind::UnexpectedEof);

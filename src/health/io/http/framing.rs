@@ -4,7 +4,7 @@
 /// The position in a body.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Framing {
-    /// This many bytes are left. The body is whole at 0.
+    /// This many bytes are left. The body is complete at 0.
     Length(u64),
     /// The body ends with the connection.
     UntilClose,
@@ -18,7 +18,7 @@ pub enum Framing {
     ChunkEnd,
     /// After the last chunk.
     Trailer {
-        /// The present line is empty so far.
+        /// True while the current line is empty.
         is_blank: bool,
     },
 }
@@ -32,12 +32,11 @@ impl Framing {
     /// The start of a chunked body.
     pub const CHUNKED: Self = Self::ChunkSize(None);
 
-    /// Whether the body has ended.
     pub fn is_whole(self) -> bool {
         self == Self::Length(0)
     }
 
-    /// Whether the body is whole if the connection ends here.
+    /// Returns true if the connection may end here without truncating the body.
     pub fn may_end(self) -> bool {
         matches!(self, Self::Length(0) | Self::UntilClose | Self::Trailer { .. })
     }
@@ -96,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn bodies_read_the_same_in_any_pieces() {
+    fn split_input_gives_the_same_body() {
         for (framing, bytes, expected) in [
             (Framing::Length(2), "ok\r\n", Ok(("ok", true))),
             (Framing::Length(3), "ok", Ok(("ok", false))),

@@ -3,56 +3,53 @@
 
 use super::framing::Framing;
 
-/// Longest head, with all interim responses before it. It is curl's limit.
+/// Maximum size of the head, including interim responses. This is curl's limit.
 pub const MAX_HEAD_BYTES: usize = 300 << 10;
-/// Most bytes kept of something that is no head.
+/// Maximum bytes kept of a non-HTTP response.
 const MAX_KEPT_BYTES: usize = 256;
-/// What a status line begins with, in any case.
+/// The prefix of a status line, matched case-insensitively.
 const HTTP: &[u8] = b"HTTP/";
-/// The versions that curl accepts. A server that answers with 2 on such a connection means 1.1.
+/// The versions that curl accepts. "2" on an HTTP/1 connection is treated as 1.1.
 const VERSIONS: [&[u8]; 4] = [b"1.1", b"1.0", b"2", b"2.0"];
 
 /// The parts of a head that a check needs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Head {
-    /// The status code.
     pub status: u16,
-    /// The header `Location`.
     pub location: Option<Vec<u8>>,
-    /// The start of the body, unless the request was HEAD.
+    /// The body's framing, unless the request was HEAD.
     pub framing: Framing,
 }
 
-/// Why a response is refused before its head is whole.
+/// An invalid response head.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum HeadFault {
-    /// The head is too long.
-    #[error("the answer's head is longer than {MAX_HEAD_BYTES} bytes")]
+    #[error("response headers exceed {MAX_HEAD_BYTES} bytes")]
     TooLong,
-    /// The server speaks another protocol, and this is its first line.
+    /// The server speaks another protocol. Contains its first line.
     #[error("no HTTP response")]
     NotHttp(Vec<u8>),
-    /// The end of the body cannot be known.
     #[error("the response's Content-Length is not a number")]
     BadLength,
 }
 
-/// The heads of one response, as they arrive.
+/// Incremental parser for the heads of one response.
 #[derive(Debug, Default)]
 pub struct Heads {
-    /// The present head as far as it has arrived, and what follows it.
+    /// The current head so far, and any bytes after it.
     buffer: Vec<u8>,
-    /// The head does not end before this position.
+    /// The head is known not to end before this offset.
     looked: usize,
-    /// How many bytes came before it.
+    /// Bytes consumed before the current head.
     passed: usize,
 }
 
 impl Heads {
-    /// Takes bytes that have arrived. When the final head is whole, returns it and all bytes that followed it.
+    /// Feeds received bytes. Once the final head is complete, returns it with the bytes that
+    /// follow.
     ///
     /// # Errors
-    /// [`HeadFault`]; do not call it again then.
+    /// [`HeadError`]. Do not call it again afterwards.
     pub fn take(&mut self, bytes: &[u8]) -> Result<Option<(Head, Vec<u8>)>, HeadFault> {
         self.buffer.extend_from_slice(bytes);
         loop {
@@ -83,7 +80,7 @@ impl Heads {
     }
 }
 
-/// The status, once the first line is whole.
+/// Parses the status code, once the first line is complete.
 fn status(head: &[u8]) -> Result<Option<u16>, HeadFault> {
     let mut lines = head.split(|byte| *byte == b'\n');
     let line = lines.next().unwrap_or_default().trim_ascii_end();
@@ -103,7 +100,7 @@ fn status(head: &[u8]) -> Result<Option<u16>, HeadFault> {
     if is_http { Ok(Some(code)) } else { Err(not_http()) }
 }
 
-/// Where the empty line ends that ends the head. Lines end with LF; a CR before it is no part of them.
+/// The offset after the blank line that ends the head. Lines end with LF or CRLF.
 fn end_of_head(head: &[u8], from: usize) -> Option<usize> {
     let mut ends = (from..head.len()).filter(|at| head[*at] == b'\n');
     ends.find_map(|at| match &head[at + 1..] {
@@ -161,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bound_is_for_all_heads_together_and_exact() {
+    fn size_limit_is_exact_and_includes_interim_heads() {
         let head = |length: usize| format!("HTTP/1.1 200\r\nX: {}\r\n\r\n", "y".repeat(length - 21)).into_bytes();
         let interim: &[u8] = b"HTTP/1.1 103\r\n\r\n";
         assert!(whole(&[&head(MAX_HEAD_BYTES)[..], b"body"].concat()).unwrap().is_some());
@@ -173,19 +170,19 @@ mod tests {
     }
 
     #[test]
-    fn of_heads_without_end_no_more_is_held_than_the_bound_and_what_came_last() {
+    fn endless_head_uses_bounded_memory() {
         for piece in ["X: y\r\n", "HTTP/1.1 103\r\n\r\n"].map(|piece| piece.repeat(100)) {
             let mut heads = Heads::default();
             assert_eq!(heads.take(b"HTTP/1.1 103\r\n"), Ok(None));
             let taken = (0..1_000).take_while(|_| heads.take(piece.as_bytes()) == Ok(None)).count();
-            // A vector that grows has room for twice of what is in it at most.
+            // A growing vector has at most twice the capacity that it needs.
             let held = heads.buffer.capacity();
             assert!(held <= 2 * (MAX_HEAD_BYTES + piece.len()), "{held} bytes after {taken} pieces");
         }
     }
 
     #[test]
-    fn what_is_no_head_is_refused_as_soon_as_it_shows() {
+    fn non_http_is_rejected_early() {
         assert_eq!(whole(b"220 mail"), Err(HeadFault::NotHttp(b"220 mail".to_vec())));
         assert_eq!(whole(b"HTT"), Ok(None));
         assert_eq!(whole(b"HTTP/1.1 20"), Ok(None));
@@ -195,7 +192,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(256))]
 
         #[test]
-        fn a_head_is_the_same_in_pieces(
+        fn split_input_gives_the_same_head(
             lines in prop::collection::vec("HTTP/1.1 (103|200) OK|Content-Length( |): ?2|[ \t]?[a-z:]{0,5}|", 0..8),
             ends in prop::collection::vec(prop_oneof![Just("\n"), Just("\r\n")], 8),
             cuts in prop::collection::vec(1..9_usize, 1..100),

@@ -17,10 +17,10 @@ use url::{Position, Url};
 /// Longest `Location` that is followed.
 const MAX_LOCATION_BYTES: usize = 8 << 10;
 
-const BAD_LOCATION: &str = "has a Location that is no HTTP URL";
-const OTHER_MACHINE: &str = "redirects to another machine, which a check does not follow: add it to `status`";
+const BAD_LOCATION: &str = "has a Location that is not an HTTP URL";
+const OTHER_MACHINE: &str = "redirects to another machine, which checks do not follow: add the code to `status`";
 const BODY_ELSEWHERE: &str = "would send the body to another host";
-const TUNNEL: &str = "redirects to HTTPS, which a check cannot ask of a proxy";
+const TUNNEL: &str = "redirects to HTTPS, which checks cannot request through a proxy";
 
 /// A request, and where it is sent.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -30,7 +30,7 @@ pub(super) struct Hop<'a> {
     /// The `Host` header.
     pub(super) host: String,
     pub(super) request: Cow<'a, HttpRequest>,
-    /// The check's settings, for a later hop by TLS.
+    /// The check's TLS settings, for a later HTTPS hop.
     settings: Option<&'a TlsCheck>,
 }
 
@@ -74,7 +74,7 @@ impl<'a> Hop<'a> {
         let (host, path) =
             (url[Position::BeforeHost..Position::AfterPort].to_owned(), &url[Position::BeforePath..Position::AfterQuery]);
         let is_same_name = url.host() == base.host();
-        // Behind NAT a server names the port that clients use, or the one that it listens on.
+        // Behind NAT, a server may name either the clients' port or its own.
         let is_same_port = is_tls == was_tls && (url.port() == base.port() || port == self.address.port());
 
         let mut request = self.request.clone().into_owned();
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proxy_is_asked_for_the_new_url() {
+    fn proxy_gets_the_redirected_url() {
         let proxied = || HttpRequest::get("http://a/b/c");
         assert_eq!(next(proxied(), 302, "d"), Ok(("8080 GET http://a/b/d a".to_owned(), true)));
         assert_eq!(next(proxied(), 302, "http://10.9.9.9"), Ok(("8080 GET http://10.9.9.9/ 10.9.9.9".to_owned(), false)));

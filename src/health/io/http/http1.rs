@@ -1,4 +1,4 @@
-//! One request and response by HTTP/1. hyper is not used, because it refuses responses that curl accepts.
+//! One HTTP/1 exchange. hyper is not used because it rejects responses that curl accepts.
 
 use super::{
     super::{
@@ -17,9 +17,8 @@ use crate::{health::secrets::masked, model::check::http::HttpVersion};
 use std::io::{self, ErrorKind};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-/// Most bytes that are read at a time.
 const READ_BYTES: usize = 8 << 10;
-/// Most characters shown of something that is not HTTP.
+/// Maximum characters shown of a non-HTTP response.
 const MAX_SHOWN_CHARS: usize = 40;
 
 pub(super) async fn exchange(
@@ -66,7 +65,7 @@ fn message(version: HttpVersion, hop: &Hop<'_>) -> Vec<u8> {
     let request = &*hop.request;
     let mut text = format!("{} {} HTTP/{}\r\nHost: {}\r\n", request.method, request.path, version.name(), hop.host);
     for (name, value) in headers(request) {
-        // Some servers know only the usual capitals.
+        // Some servers only recognise the conventional capitalisation.
         for word in name.split_inclusive('-') {
             text.extend(word.chars().enumerate().map(|(at, c)| if at == 0 { c.to_ascii_uppercase() } else { c }));
         }
@@ -76,12 +75,13 @@ fn message(version: HttpVersion, hop: &Hop<'_>) -> Vec<u8> {
     text.into_bytes()
 }
 
-/// Replaces the content of `buffer` by the next bytes. `false`: the connection has ended.
+/// Replaces the contents of `buffer` with the next bytes. Returns false at the end of the stream.
 async fn read(stream: &mut (impl AsyncRead + Unpin), buffer: &mut Vec<u8>) -> Result<bool, ProbeFault> {
     buffer.clear();
     match stream.read_buf(buffer).await {
         Ok(count) => Ok(count > 0),
-        // Many servers close without close_notify. The response's framing shows whether it is whole.
+        // Many servers close without close_notify. The framing shows whether the response is
+        // complete.
         Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(false),
         Err(error) => Err(fault(&error)),
     }
@@ -95,5 +95,5 @@ fn refused(fault: &HeadFault, hop: &Hop<'_>) -> ProbeFault {
     let HeadFault::NotHttp(line) = fault else { return ProbeFault::failed(fault.to_string()) };
     // The server may have echoed the request.
     let shown: String = String::from_utf8_lossy(&masked(line, &hop.secrets())).chars().take(MAX_SHOWN_CHARS).collect();
-    ProbeFault::failed(format!("{fault}: the answer begins with {shown:?}"))
+    ProbeFault::failed(format!("{fault}: received {shown:?}"))
 }

@@ -1,4 +1,4 @@
-//! Answers as bytes, from a local listener.
+//! Tests against raw responses from a local listener.
 
 mod wanted;
 
@@ -21,7 +21,7 @@ async fn read_request(stream: &mut TcpStream) -> String {
     String::from_utf8(request).unwrap()
 }
 
-/// A server that takes one request, answers `head`, and then `more` for as long as the client is there.
+/// Serves one request: sends `head`, then repeats `more` until the client disconnects.
 async fn serve_without_end(head: &'static str, more: String) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -34,7 +34,8 @@ async fn serve_without_end(head: &'static str, more: String) -> SocketAddr {
     address
 }
 
-/// A server that takes one request, answers `response`, and keeps the connection open if `open`. Returns the request.
+/// Serves one request with `response`, keeping the connection open if `open`. The task returns the
+/// request.
 async fn serve(response: impl AsRef<[u8]> + Send + 'static, open: bool) -> (SocketAddr, JoinHandle<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -43,7 +44,7 @@ async fn serve(response: impl AsRef<[u8]> + Send + 'static, open: bool) -> (Sock
         let request = read_request(&mut stream).await;
         let _ = stream.write_all(response.as_ref()).await;
         if open {
-            // Until the client goes.
+            // Wait for the client to disconnect.
             let _ = stream.read_u8().await;
         }
         request
@@ -59,11 +60,11 @@ async fn ask(address: SocketAddr, host: Option<&str>, timeout_ms: u64) -> (Grade
 }
 
 #[tokio::test]
-async fn the_status_decides_and_reasons_say_what_was_wanted() {
+async fn status_decides_and_reason_names_expected_codes() {
     for (response, open, expected) in [
         ("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok", true, (Grade::Passed, "200")),
         ("HTTP/1.0 301 Moved\r\n\r\nto the end", false, (Grade::Passed, "301")),
-        ("HTTP/1.1 503 Sorry\r\nContent-Length: 0\r\n\r\n", true, (Grade::Failed, "status 503, want 200-299 or 301")),
+        ("HTTP/1.1 503 Sorry\r\nContent-Length: 0\r\n\r\n", true, (Grade::Failed, "status 503, expected 200-299 or 301")),
         (
             "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nshort",
             false,
@@ -77,14 +78,14 @@ async fn the_status_decides_and_reasons_say_what_was_wanted() {
 }
 
 #[tokio::test]
-async fn what_is_not_http_fails() {
+async fn non_http_response_fails() {
     let (address, _server) = serve("220 mail.example.org ESMTP\r\n", true).await;
     let (grade, what) = ask(address, None, 10_000).await;
-    assert_eq!((grade, &*what), (Grade::Failed, "no HTTP response: the answer begins with \"220 mail.example.org ESMTP\""));
+    assert_eq!((grade, &*what), (Grade::Failed, "no HTTP response: received \"220 mail.example.org ESMTP\""));
 }
 
 #[tokio::test]
-async fn the_timeout_covers_every_step_and_is_named() {
+async fn timeout_names_the_step() {
     for (response, step) in [("", "request"), ("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nshort", "response")] {
         let (address, _server) = serve(response, true).await;
         assert_eq!(ask(address, None, 200).await, (Grade::Failed, format!("timeout after 200 ms in {step}")));
@@ -92,20 +93,20 @@ async fn the_timeout_covers_every_step_and_is_named() {
 }
 
 #[tokio::test]
-async fn a_head_without_end_is_bounded() {
+async fn endless_head_is_bounded() {
     let address = serve_without_end("HTTP/1.1 200 OK\r\n", format!("X: {}\r\n", "y".repeat(1000))).await;
     let (grade, what) = ask(address, None, 10_000).await;
-    assert!(grade == Grade::Failed && what == "the answer's head is longer than 307200 bytes", "{what}");
+    assert!(grade == Grade::Failed && what == "response headers exceed 307200 bytes", "{what}");
 }
 
 #[tokio::test]
-async fn a_body_without_end_is_not_waited_for() {
+async fn endless_body_is_not_awaited() {
     let address = serve_without_end("HTTP/1.1 200 OK\r\n\r\n", "x".repeat(1000)).await;
     assert_eq!(ask(address, None, 10_000).await, (Grade::Passed, "200".to_owned()));
 }
 
 #[tokio::test]
-async fn the_request_names_host_and_agent_and_wants_no_second_one() {
+async fn request_has_host_user_agent_and_close() {
     for host in [Some("www.example.org"), None] {
         let (address, server) = serve("HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n", true).await;
         ask(address, host, 10_000).await;
@@ -118,14 +119,15 @@ async fn the_request_names_host_and_agent_and_wants_no_second_one() {
     }
 }
 
-/// curl 7.88.1's exit status for each answer, and why the check fails, if it does. After each answer the server closes.
+/// Each row has curl 7.88.1's exit status for the response, and the expected failure if any. The
+/// server closes after responding.
 #[tokio::test]
-async fn answers_are_taken_that_curl_takes() {
+async fn leniency_matches_curl() {
     let many = |count: usize| (0..count).map(|i| format!("X-{i}: y\r\n")).collect::<String>().into_bytes();
     let with = |header: &[u8]| [b"HTTP/1.1 200 OK\r\n", header, b"Content-Length: 2\r\n\r\nok"].concat();
     let first = |line: &[u8]| [line, b"\r\nContent-Length: 2\r\n\r\nok"].concat();
     let long = |bytes: usize| [b"X: ", "y".repeat(bytes).as_bytes(), b"\r\n"].concat();
-    let begins = |text: &str| Some(format!("no HTTP response: the answer begins with {text:?}"));
+    let begins = |text: &str| Some(format!("no HTTP response: received {text:?}"));
     let cut = || Some("connection closed before the end of the response".to_owned());
     let chunked =
         |version: &str, body: &str| format!("{version} 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n{body}").into_bytes();
@@ -143,16 +145,16 @@ async fn answers_are_taken_that_curl_takes() {
         ("bytes over 0x7f in a value", 0, with(b"X: caf\xe9\r\n"), None),
         ("bytes over 0x7f in a name", 0, with(b"X\xe9: a\r\n"), None),
         ("control characters in a value", 0, with(b"X: a\x01\x7fb\r\n"), None),
-        // What is folded is a header like any other.
+        // A folded header is treated like any other.
         ("a folded length", 8, b"HTTP/1.1 200 OK\r\nContent-Length:\r\n 2\r\n\r\nok".to_vec(), None),
-        // nginx and hyper leave such lines out.
+        // nginx and hyper skip such lines.
         ("NUL in a value", 8, with(b"X: a\0b\r\n"), None),
         ("a line without a colon", 8, with(b"nonsense\r\n"), None),
         ("an odd name", 0, with(b"X (y): a\r\n"), None),
         ("no name", 0, with(b": a\r\n"), None),
         ("100", 0, [b"HTTP/1.1 100 Continue\r\n\r\n", &with(b"")[..]].concat(), None),
         ("103, often", 0, [&b"HTTP/1.1 103 Early Hints\r\nLink: x\r\n\r\n".repeat(50)[..], &with(b"")].concat(), None),
-        ("101", 52, b"HTTP/1.1 101 Switching\r\nUpgrade: x\r\n\r\n".to_vec(), Some("status 101, want 200-299 or 301".to_owned())),
+        ("101", 52, b"HTTP/1.1 101 Switching\r\nUpgrade: x\r\n\r\n".to_vec(), Some("status 101, expected 200-299 or 301".to_owned())),
         ("HTTP/1.0 without a length", 0, b"HTTP/1.0 200 OK\r\n\r\nto the end".to_vec(), None),
         ("no reason phrase", 0, first(b"HTTP/1.1 200 "), None),
         ("a bare status", 0, first(b"HTTP/1.1 200"), None),
@@ -168,11 +170,11 @@ async fn answers_are_taken_that_curl_takes() {
         ("two digits", 1, first(b"HTTP/1.1 20 OK"), begins("HTTP/1.1 20 OK")),
         ("four digits", 1, first(b"HTTP/1.1 2000 OK"), begins("HTTP/1.1 2000 OK")),
         ("below 100", 1, first(b"HTTP/1.1 099 OK"), begins("HTTP/1.1 099 OK")),
-        // Taken by hyper, and so before.
+        // hyper accepts this too.
         ("an empty line first", 1, [b"\r\n", &with(b"")[..]].concat(), None),
         ("nothing", 52, Vec::new(), cut()),
         ("half a status line", 52, b"HTTP/1.1 200".to_vec(), cut()),
-        // nginx does not take them, and a server that ends in the middle of its head is not well.
+        // nginx rejects these, and a server that closes in the middle of its head is not healthy.
         ("the end after the status line", 0, b"HTTP/1.1 200 OK\r\n".to_vec(), cut()),
         ("the end in the head", 0, b"HTTP/1.1 200 OK\r\nServer: x\r\n".to_vec(), cut()),
         ("the end after the head", 0, b"HTTP/1.1 200 OK\r\n\r\n".to_vec(), None),

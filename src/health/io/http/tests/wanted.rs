@@ -1,4 +1,4 @@
-//! What a check can want besides a status, and HTTP/2.
+//! Tests of body checks, request options, HTTP/2 and gRPC.
 
 use super::serve;
 use crate::{
@@ -37,14 +37,14 @@ async fn result(address: SocketAddr, kind: CheckKind) -> (Grade, String) {
 }
 
 #[tokio::test]
-async fn a_body_is_searched_and_summed() {
+async fn body_patterns_and_checksums() {
     let text = |text: &str| Some(text.to_owned());
     let page = HttpRequest::get("/");
     // `printf 'all is up\n' | md5sum`, and sha256sum.
     for (request, expected) in [
         (HttpRequest { body: text("^all .* up$"), ..page.clone() }, (Passed, "200")),
-        (HttpRequest { body: text("^is up"), ..page.clone() }, (Failed, "the body does not have \"^is up\"")),
-        (HttpRequest { body_not: text("is (up|down)"), ..page.clone() }, (Failed, "the body has \"is (up|down)\"")),
+        (HttpRequest { body: text("^is up"), ..page.clone() }, (Failed, "body does not match \"^is up\"")),
+        (HttpRequest { body_not: text("is (up|down)"), ..page.clone() }, (Failed, "body matches forbidden pattern \"is (up|down)\"")),
         (
             HttpRequest {
                 body_not: text("down"),
@@ -54,8 +54,8 @@ async fn a_body_is_searched_and_summed() {
             },
             (Passed, "200"),
         ),
-        (HttpRequest { md5: text(&"0".repeat(32)), ..page.clone() }, (Failed, "the body has another MD5 sum")),
-        (HttpRequest { sha256: text(&"0".repeat(64)), ..page.clone() }, (Failed, "the body has another SHA-256 sum")),
+        (HttpRequest { md5: text(&"0".repeat(32)), ..page.clone() }, (Failed, "MD5 checksum of the body differs")),
+        (HttpRequest { sha256: text(&"0".repeat(64)), ..page.clone() }, (Failed, "SHA-256 checksum of the body differs")),
     ] {
         let (address, _server) = serve(PAGE, true).await;
         assert_eq!(result(address, CheckKind::Http(request.into())).await, (expected.0, expected.1.to_owned()));
@@ -68,8 +68,8 @@ async fn a_compressed_bomb_is_not_unpacked() {
     let head = format!("HTTP/1.1 200 OK\r\nContent-Encoding: zstd\r\nContent-Length: {}\r\n\r\n", bomb.len());
     let (address, server) = serve([head.as_bytes(), &bomb].concat(), true).await;
     let request = HttpRequest { body: Some("x{100}".to_owned()), ..HttpRequest::get("/") };
-    assert_eq!(result(address, CheckKind::Http(request.into())).await, (Failed, "the body does not have \"x{100}\"".to_owned()));
-    assert!(!server.await.unwrap().contains("accept-encoding"), "the check asks for nothing compressed");
+    assert_eq!(result(address, CheckKind::Http(request.into())).await, (Failed, "body does not match \"x{100}\"".to_owned()));
+    assert!(!server.await.unwrap().contains("accept-encoding"), "the check must not request compression");
 }
 
 #[tokio::test]
@@ -87,7 +87,7 @@ async fn method_headers_and_version_are_sent() {
 }
 
 #[tokio::test]
-async fn a_proxy_is_asked_for_a_whole_url_and_a_body_is_sent() {
+async fn proxy_gets_absolute_url_and_body() {
     let (address, server) = serve(PAGE, true).await;
     let url = "http://www.example.org:8080/up?x=1";
     let request = HttpRequest { method: "POST".to_owned(), send: Some("1".to_owned()), ..HttpRequest::get(url) };
@@ -115,10 +115,11 @@ async fn bodiless_requests_and_responses() {
 async fn an_echoed_request_is_masked() {
     let (address, _server) = serve("GET /?token=hunter2 HTTP/1.1\r\n", true).await;
     let (_, why) = result(address, CheckKind::Http(HttpRequest::get("/?token=hunter2").into())).await;
-    assert_eq!(why, "no HTTP response: the answer begins with \"GET /?<redacted> HTTP/1.1\"");
+    assert_eq!(why, "no HTTP response: received \"GET /?<redacted> HTTP/1.1\"");
 }
 
-/// Serves HTTP/2 from the first byte: `/up`, a gRPC health service that knows `shop`, and at `/endless` a body that never ends.
+/// Serves cleartext HTTP/2: `/up`, a gRPC health service that knows `shop`, and an endless body at
+/// `/endless`.
 async fn version_2() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -156,13 +157,13 @@ async fn version_2() -> SocketAddr {
 }
 
 #[tokio::test]
-async fn http_2_is_spoken_and_its_bodies_are_bounded() {
+async fn http2_works_and_bodies_are_bounded() {
     let address = version_2().await;
     let by = |request: HttpRequest| CheckKind::Http(HttpCheck { version: HttpVersion::V2, ..request.into() });
     let wants = |path: &str| HttpRequest { body: Some("^up$".to_owned()), ..HttpRequest::get(path) };
     assert_eq!(result(address, by(wants("/up"))).await, (Passed, "200".to_owned()));
-    assert_eq!(result(address, by(wants("/endless"))).await, (Failed, "the body does not have \"^up$\"".to_owned()));
-    assert_eq!(result(address, by(HttpRequest::get("/no"))).await, (Failed, "status 404, want 200-299".to_owned()));
+    assert_eq!(result(address, by(wants("/endless"))).await, (Failed, "body does not match \"^up$\"".to_owned()));
+    assert_eq!(result(address, by(HttpRequest::get("/no"))).await, (Failed, "status 404, expected 200-299".to_owned()));
     let endless = HttpRequest { md5: Some("0".repeat(32)), ..HttpRequest::get("/endless") };
     assert_eq!(ask(address, by(endless), 200).await.what, "timeout after 200 ms in response");
     let (address, _server) = serve("", true).await;
@@ -170,12 +171,12 @@ async fn http_2_is_spoken_and_its_bodies_are_bounded() {
 }
 
 #[tokio::test]
-async fn several_urls_are_all_asked_and_the_one_that_fails_is_named() {
+async fn failing_url_is_named() {
     let address = version_2().await;
     for (paths, expected) in [
         (["/up", "/up"], (Passed, "200; 200")),
-        (["/up", "/no"], (Failed, "/no: status 404, want 200-299")),
-        (["/no", "/up"], (Failed, "/no: status 404, want 200-299")),
+        (["/up", "/no"], (Failed, "/no: status 404, expected 200-299")),
+        (["/no", "/up"], (Failed, "/no: status 404, expected 200-299")),
     ] {
         let [first, second] = paths.map(HttpRequest::get);
         let check = HttpCheck { version: HttpVersion::V2, further: vec![second], ..first.into() };
@@ -184,12 +185,12 @@ async fn several_urls_are_all_asked_and_the_one_that_fails_is_named() {
 }
 
 #[tokio::test]
-async fn a_grpc_service_says_whether_it_serves() {
+async fn grpc_status_decides() {
     let address = version_2().await;
     for (name, expected) in [
         (Some("shop"), (Passed, "serving")),
         (None, (Failed, "not serving")),
-        (Some("pub"), (Failed, "the server does not know this service (gRPC status 5)")),
+        (Some("pub"), (Failed, "unknown service (gRPC status 5)")),
     ] {
         let check = ProtocolCheck { name: name.map(str::to_owned), ..ProtocolCheck::of(AppProtocol::Grpc) };
         assert_eq!(result(address, CheckKind::Protocol(check)).await, (expected.0, expected.1.to_owned()));
