@@ -1,4 +1,4 @@
-//! The trait [`DataPlane`]: reads the kernel, and carries out steps in it.
+//! The [`DataPlane`] trait: reads kernel state and executes steps.
 
 use super::{
     hash_order::HashedServices,
@@ -8,61 +8,47 @@ use super::{
 use crate::{base::io::durable::FileFault, model::network::MODULE_PACKAGES};
 use std::{collections::BTreeMap, future::Future, io, path::PathBuf, time::Duration};
 
-/// Why the kernel could not be read.
+/// An error while reading kernel state.
 #[derive(Debug, thiserror::Error)]
 pub enum DataPlaneError {
     /// `ip_vs` is neither loaded nor loadable.
     #[error(
-        "this kernel has no IPVS, and `modprobe ip_vs` did not help ({modprobe}): install the kernel's modules ({packages}), \
-         or take the role `director` out of this node's agent.toml",
+        "IPVS is not available and `modprobe ip_vs` failed ({modprobe}): install the kernel modules ({packages}), or remove the `director` role from this node's agent.toml",
         packages = MODULE_PACKAGES
     )]
     NoIpvs {
-        /// The result of modprobe.
+        /// The output of modprobe.
         modprobe: String,
     },
-    /// Not enough privilege.
-    #[error("IPVS needs CAP_NET_ADMIN in this network namespace: run the agent as root")]
+    #[error("IPVS requires CAP_NET_ADMIN in this network namespace: run the agent as root")]
     NotPermitted,
-    /// A netlink socket failed.
     #[error("netlink: cannot {doing}")]
     Netlink {
-        /// What was tried.
         doing: &'static str,
-        /// Why it failed.
         #[source]
         source: io::Error,
     },
-    /// The kernel did not answer.
-    #[error("netlink: no answer within {0:?} while waiting to {1}")]
+    #[error("netlink: timed out after {0:?} while trying to {1}")]
     Deadline(Duration, &'static str),
-    /// The kernel's answer could not be decoded.
-    #[error("netlink: malformed answer: {0}")]
+    #[error("netlink: malformed response: {0}")]
     Malformed(&'static str),
-    /// The tables changed under every attempt to read them.
     #[error("the IPVS tables changed during each of {0} attempts to read them")]
     Unsteady(u32),
-    /// A file of the agent, or a file below /proc, failed.
+    /// I/O error on a state file or a file under /proc.
     #[error("cannot {doing} {path}")]
     File {
-        /// What was tried.
         doing: &'static str,
-        /// The file.
         path: PathBuf,
-        /// Why it failed.
         #[source]
         source: io::Error,
     },
-    /// The addresses on `lo` could not be read.
     #[error("cannot read the addresses on lo")]
     Addresses(#[source] super::io::address::AddressError),
-    /// An interface could not be made, set up or set down.
+    /// An interface could not be created, or set up or down.
     #[error(transparent)]
     Interface(super::io::address::AddressError),
-    /// Nothing takes packets out of GUE.
     #[error(
-        "cannot take packets out of GUE without the kernel module `fou`: `modprobe fou` loads it, and `lvs-agent configure` has it loaded at each boot; \
-         where there is none, install the kernel's modules ({packages})",
+        "cannot decapsulate GUE without the kernel module `fou`: load it with `modprobe fou`, and run `lvs-agent configure` to load it at boot; if it is missing, install the kernel modules ({packages})",
         packages = MODULE_PACKAGES
     )]
     NoFou,
@@ -75,40 +61,39 @@ impl From<FileFault> for DataPlaneError {
     }
 }
 
-/// Why one step was not done.
+/// The reason why a step failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StepError {
-    /// The kernel refused.
+    /// The kernel rejected the step.
     #[error("{explained} (errno {errno})")]
     Refused {
-        /// Its error number, positive.
+        /// Positive error number.
         errno: i32,
-        /// What the number means for this step, with the kernel's own text if it gave one.
+        /// The meaning of `errno` for this step, plus the kernel's extended error text if any.
         explained: String,
     },
-    /// The kernel's answer was lost or did not come in time. The step may be done or not; reading the kernel again shows it.
-    #[error("no answer from the kernel: {0}")]
+    /// The response was lost or timed out. Only reading the kernel again shows whether the step
+    /// took effect.
+    #[error("no response from the kernel: {0}")]
     Unanswered(String),
-    /// A step that it depends on failed before.
-    #[error("not tried, because this failed: {0}")]
+    /// A prerequisite step failed.
+    #[error("skipped because an earlier step failed: {0}")]
     Voided(String),
-    /// A step that is not one of IPVS failed: a file, an address.
+    /// A non-IPVS step failed, such as a file write or an address change.
     #[error("{0}")]
     Failed(String),
 }
 
-/// A step that was not done.
+/// A failed step and its error.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("cannot {step}: {error}")]
 pub struct StepFailure {
-    /// The step.
     pub step: Step,
-    /// Why it was not done.
     pub error: StepError,
 }
 
 impl StepFailure {
-    /// The first of them, and how many more there are.
+    /// Describes the first failure and counts the rest.
     pub fn summary(failures: &[Self]) -> String {
         match failures {
             [] => "nothing failed".to_owned(),
@@ -117,74 +102,77 @@ impl StepFailure {
         }
     }
 
-    /// Whether a kernel that was taken to have these IPVS tables may have others: it did not find what is in them, found what is not, or did not say what it has done.
+    /// Returns true if this failure suggests that the cached `tables` are stale: a cached entry was
+    /// missing, an uncached one existed, or the outcome is unknown.
     pub(crate) fn casts_doubt_on(&self, tables: &BTreeMap<ServiceKey, IpvsService>) -> bool {
         let Some(step) = self.step.ipvs() else { return false };
         let StepError::Refused { errno, .. } = &self.error else { return true };
         match (step, *errno) {
             (_, libc::EEXIST) => true,
             (_, libc::ESRCH) => tables.contains_key(step.service()),
-            // With the same number it refuses a service whose scheduler it lacks.
+            // Only for destinations: for a service, ENOENT means a missing scheduler.
             (IpvsStep::EditDest(..), libc::ENOENT) => true,
-            // That takes two requests, of which it may have done one.
+            // Removal takes two requests, and the first may have succeeded.
             (IpvsStep::RemoveDest(..), _) => true,
             _ => false,
         }
     }
 }
 
-/// What [`DataPlane::observe`] does where IPVS is not loaded.
+/// Tells [`DataPlane::observe`] whether to load IPVS and how much to read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum IpvsUse {
-    /// On a director: it loads IPVS, and fails if that is not possible.
+    /// For directors: load IPVS, and fail if that is impossible.
     Required,
-    /// On any other node: it does not load IPVS, and finds no services.
+    /// For other nodes: do not load IPVS, and report no services if it is not loaded.
     IfLoaded,
-    /// On a node whose services are all to go: the same, and where IPVS is loaded it finds services without their destinations, which go with them. That takes a
-    /// fraction of the time.
+    /// Like `IfLoaded`, but skip the destinations, which is much faster. For a node that is about
+    /// to remove all its services.
     ToRemove,
 }
 
-/// What [`DataPlane::look_quickly`] has found.
+/// The result of [`DataPlane::check_drift`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum QuickLook {
-    /// The kernel is as it was known to be.
+    /// The kernel matches the cache.
     Same,
-    /// Somebody else may have changed it. What it is now is known, so that [`DataPlane::recall`] tells it.
+    /// Another program may have changed the kernel. The cache has been updated, so
+    /// [`DataPlane::observe_cached`] returns the new state.
     Changed,
-    /// Only [`DataPlane::observe`] tells what the kernel has.
+    /// The cache is unusable. Call [`DataPlane::observe`].
     Unknown,
 }
 
-/// A kernel that can be read and changed.
+/// Read and write access to a kernel's LVS state.
 pub trait DataPlane: Send + 'static {
-    /// Reads everything. Cancel-safe: reading changes nothing.
+    /// Reads the full state. Cancel-safe.
     fn observe(&mut self, ipvs: IpvsUse) -> impl Future<Output = Result<KernelState, DataPlaneError>> + Send;
 
-    /// The same, but it may be what the kernel had when it was last read, with all that was done by [`DataPlane::execute`] since. Large tables take long to
-    /// read. Cancel-safe.
+    /// Like `observe`, but may return the last state read, updated with the steps executed since.
+    /// Large tables are slow to read. Cancel-safe.
     fn recall(&mut self, ipvs: IpvsUse) -> impl Future<Output = Result<KernelState, DataPlaneError>> + Send {
         self.observe(ipvs)
     }
 
-    /// Whether the kernel is as it was last read, with all that was done by [`DataPlane::execute`] since. That costs a fraction of what
-    /// [`DataPlane::observe`] does: only what has changed is read. What one look misses is seen by one of the next forty. Cancel-safe: what a look
-    /// found that was broken off, the next one finds again.
+    /// Compares the kernel with the cached state. Much cheaper than [`DataPlane::observe`], because
+    /// it reads only what changed. Drift that one call misses is found within the next forty.
+    /// Cancel-safe: the next call finds again whatever a cancelled one found.
     fn look_quickly(&mut self) -> impl Future<Output = QuickLook> + Send;
 
-    /// Carries out the steps in the given order, goes on after failures, and returns the steps that were not done. A step that depends on a failed one
-    /// (see [`Step::is_voided_by`]) is not tried. Not cancel-safe: let it finish, its waits have deadlines.
+    /// Executes the steps in order, continues after failures, and returns the failed steps. Skips
+    /// steps whose prerequisite failed (see [`Step::depends_on`]). Not cancel-safe, but every wait
+    /// has a deadline.
     fn execute(&mut self, steps: &[Step]) -> impl Future<Output = Vec<StepFailure>> + Send;
 
-    /// Makes the hash tables of these services independent of this director's history; see
-    /// [`hash_order`](super::hash_order). It changes nothing that [`DataPlane::observe`] reports.
-    /// Not cancel-safe.
+    /// Makes the hash tables of these services independent of the order in which this director
+    /// added their destinations. Changes nothing that [`DataPlane::observe`] reports. Not
+    /// cancel-safe.
     fn settle_hashing(&mut self, _hashed: &HashedServices) -> impl Future<Output = Result<(), StepError>> + Send {
         async { Ok(()) }
     }
 }
 
-/// The failure, if there is one, that voids `step`.
+/// Returns a `Skipped` failure for `step` if it depends on one of `failures`.
 pub(crate) fn voided(step: &Step, failures: &[StepFailure]) -> Option<StepFailure> {
     failures
         .iter()

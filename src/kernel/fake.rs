@@ -1,4 +1,4 @@
-//! A data plane in memory, which refuses what the kernel refuses.
+//! An in-memory data plane that rejects the same steps as the kernel.
 
 use super::settings::{ARP_SILENCE, RESCHEDULING};
 use super::{
@@ -13,41 +13,41 @@ use std::{
     time::Duration,
 };
 
-/// A kernel in memory. Clones share it, so that a test can read and edit it while a task uses another clone.
+/// An in-memory kernel. Clones share state, so a test can inspect and edit it while a task uses it.
 #[derive(Clone, Debug)]
 pub struct FakeDataPlane(Arc<Mutex<Inner>>);
 
 #[derive(Debug, Default)]
 struct Inner {
     state: KernelState,
-    /// Steps done so far.
+    /// Steps executed so far.
     done: Vec<Step>,
-    /// Steps that fail whatever the state.
+    /// Steps that always fail.
     broken: Vec<Step>,
-    /// Observing fails.
+    /// Makes `observe` fail.
     blind: bool,
-    /// Observing fails where IPVS is wanted.
+    /// Makes `observe` fail when IPVS is required.
     lacks_ipvs: bool,
     /// The scheduler whose module is missing.
     lacks_scheduler: Option<Scheduler>,
     looks: u64,
-    /// What is known of the state.
+    /// The cached state.
     observed: Option<KernelState>,
     quick_looks: u64,
-    /// How long observing takes.
+    /// Duration of `observe`.
     slowness: Duration,
-    /// How long steps take.
+    /// Duration of `execute`.
     step_slowness: Duration,
 }
 
-/// A kernel with IPVS as it comes.
+/// A freshly booted kernel with IPVS.
 impl Default for FakeDataPlane {
     fn default() -> Self {
         Self::holding(KernelState { settings: settings_as_booted(), ..KernelState::default() })
     }
 }
 
-/// The settings of the groups, as a kernel boots with them.
+/// Boot-time values of the ARP and rescheduling sysctls.
 pub(crate) fn settings_as_booted() -> BTreeMap<String, String> {
     let booted = |name: &str| if name.ends_with("conn_reuse_mode") { "1" } else { "0" };
     let all = ARP_SILENCE.iter().chain(&RESCHEDULING);
@@ -55,16 +55,14 @@ pub(crate) fn settings_as_booted() -> BTreeMap<String, String> {
 }
 
 impl FakeDataPlane {
-    /// A kernel with this state.
     pub fn holding(state: KernelState) -> Self {
         Self(Arc::new(Mutex::new(Inner { state, ..Inner::default() })))
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().expect("no holder of this lock panics")
+        self.0.lock().expect("lock is not poisoned")
     }
 
-    /// The present state.
     pub fn state(&self) -> KernelState {
         self.lock().state.clone()
     }
@@ -74,49 +72,45 @@ impl FakeDataPlane {
         change(&mut self.lock().state);
     }
 
-    /// Every step that was done since the last call.
+    /// Returns the steps executed since the last call.
     pub fn take_done(&self) -> Vec<Step> {
         std::mem::take(&mut self.lock().done)
     }
 
-    /// How often it was observed.
+    /// Number of `observe` calls.
     pub fn looks(&self) -> u64 {
         self.lock().looks
     }
 
-    /// How often it was looked at quickly.
+    /// Number of `check_drift` calls.
     pub fn quick_looks(&self) -> u64 {
         self.lock().quick_looks
     }
 
-    /// From now on observing takes so long.
     pub fn set_slowness(&self, slowness: Duration) {
         self.lock().slowness = slowness;
     }
 
-    /// From now on each list of steps takes so long.
     pub fn set_step_slowness(&self, slowness: Duration) {
         self.lock().step_slowness = slowness;
     }
 
-    /// From now on exactly these steps fail.
+    /// Replaces the set of steps that always fail.
     pub fn break_steps(&self, steps: Vec<Step>) {
         self.lock().broken = steps;
     }
 
-    /// A kernel without IPVS.
     pub fn without_ipvs() -> Self {
         let fake = Self::default();
         fake.lock().lacks_ipvs = true;
         fake
     }
 
-    /// From now on the module of this scheduler is missing, or none.
+    /// Simulates a missing scheduler module.
     pub fn set_missing(&self, scheduler: Option<Scheduler>) {
         self.lock().lacks_scheduler = scheduler;
     }
 
-    /// Whether observing fails from now on.
     pub fn set_blind(&self, blind: bool) {
         self.lock().blind = blind;
     }
@@ -145,9 +139,10 @@ impl DataPlane for FakeDataPlane {
             return Err(DataPlaneError::NoIpvs { modprobe: "not found".to_owned() });
         }
         if inner.blind {
-            return Err(DataPlaneError::Malformed("the fake is blind"));
+            return Err(DataPlaneError::Malformed("injected read failure"));
         }
-        // As the real one: no tables where IPVS need not be there are no reason to take it for loaded later.
+        // Like `Linux`, cache only when IPVS was required: otherwise empty tables do not prove that
+        // it is loaded.
         inner.observed = (ipvs == IpvsUse::Required).then(|| inner.state.clone());
         let mut found = inner.state.clone();
         if ipvs == IpvsUse::ToRemove {
@@ -189,14 +184,14 @@ impl DataPlane for FakeDataPlane {
             if let Some(failure) = voided(step, &failures) {
                 failures.push(failure);
             } else if inner.broken.contains(step) {
-                failures.push(StepFailure { step: step.clone(), error: StepError::Failed("broken by the test".to_owned()) });
+                failures.push(StepFailure { step: step.clone(), error: StepError::Failed("injected step failure".to_owned()) });
             } else if let Err(errno) = inner.perform(step) {
                 let explained = std::io::Error::from_raw_os_error(errno).to_string();
                 let failure = StepFailure { step: step.clone(), error: StepError::Refused { errno, explained } };
                 inner.observed = inner.observed.take().filter(|observed| !failure.casts_doubt_on(&observed.services));
                 failures.push(failure);
             } else {
-                // What somebody else has changed meanwhile is not known by that.
+                // Update the cache separately, so that it does not pick up external edits.
                 let known = inner.observed.as_mut().map(|observed| perform(observed, step));
                 if known.is_some_and(|known| known.is_err()) {
                     inner.observed = None;
@@ -208,7 +203,7 @@ impl DataPlane for FakeDataPlane {
     }
 }
 
-/// `ip_vs_genl_set_cmd()` in `net/netfilter/ipvs/ip_vs_ctl.c`, as far as its error numbers go.
+/// Mimics the error numbers of `ip_vs_genl_set_cmd()` in `net/netfilter/ipvs/ip_vs_ctl.c`.
 fn perform(kernel: &mut KernelState, step: &Step) -> Result<(), i32> {
     match step {
         Step::Ipvs(IpvsStep::AddService(key, options)) => {

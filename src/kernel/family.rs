@@ -1,19 +1,16 @@
-//! IPv4 or IPv6.
+//! The IP address family.
 
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// An address family.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub enum Family {
-    /// IPv4
     V4,
-    /// IPv6
     V6,
 }
 
 impl Family {
-    /// No address in particular.
+    /// The wildcard address of this family.
     pub const fn unspecified(self) -> IpAddr {
         match self {
             Family::V4 => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
@@ -21,7 +18,6 @@ impl Family {
         }
     }
 
-    /// That of an address.
     pub const fn of(address: &IpAddr) -> Self {
         if address.is_ipv4() { Family::V4 } else { Family::V6 }
     }

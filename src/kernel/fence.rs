@@ -1,9 +1,9 @@
-//! The desired contents of the kernel's fence, and the changes that bring it up to date. Pure.
+//! The desired contents of the nftables fence, and the changes that bring it up to date. No I/O.
 //!
-//! The set `guarded` has the VIPs that this node may have on an interface, and `closed` those that
-//! it has given up while other leases go on. Both change by transactions, and only when a VIP comes
-//! or goes. All leases of a node are renewed together, so one expiring element in `renewed` stands
-//! for all of them. See docs/lease.md, "The fence".
+//! The set `guarded` holds the VIPs that this node may have on an interface, and `closed` those
+//! that it has released while other leases continue. Both change by transaction, and only when a
+//! VIP is added or removed. All leases of a node are renewed together, so one expiring element in
+//! `renewed` stands for all of them. See docs/internals/lease.md.
 
 mod timeouts;
 
@@ -17,79 +17,75 @@ use std::{
     time::Duration,
 };
 
-/// Interval between two searches for VIPs whose addresses have expired.
+/// Interval between scans for VIPs whose addresses have expired.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What becomes of packets for a VIP when its lease is over, as long as its address is still there. ARP for it is not answered in any case.
+/// Treatment of packets to a VIP whose lease has ended but whose address is still configured. ARP
+/// for the VIP is blocked in every case.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Packets {
-    /// They are stopped, a second later than ARP: this machine itself would answer them.
+    /// Drop them, starting one second after ARP. This host itself would respond to them.
     Stop,
-    /// They are stopped as late as that. Until then IPVS forwards them.
+    /// Drop them after the same delay. Until then IPVS forwards them.
     Forward,
-    /// They are taken: this node is a real server of the VIP, to which the holder sends them.
+    /// Accept them: this node is also a real server for the VIP, and the holder forwards to it.
     Take,
 }
 
-/// What is stopped of a VIP that this node lets go, whatever becomes of its other leases.
+/// The traffic to block for a released VIP, regardless of the node's other leases.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Closed {
-    /// What it says of who has the VIP. Packets are let through.
+    /// Only ARP and neighbour discovery. Packets still pass.
     Claims,
-    /// Packets, too.
+    /// Packets too.
     All,
 }
 
 /// A VIP in a set.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Element {
-    /// The address.
     pub vip: IpAddr,
-    /// Whether the table that stops packets has it too, or only the one that stops claims.
+    /// True if the packet table lists it as well as the claims table.
     pub stops_packets: bool,
 }
 
-/// Elements of the sets, of all tables.
+/// Set elements across all tables.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Elements {
-    /// Of `guarded`.
     pub guarded: Vec<Element>,
-    /// Of `closed`.
     pub closed: Vec<Element>,
 }
 
 /// One transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum FenceChange {
-    /// Replace all tables, whatever they were.
+    /// Replace all tables.
     Anew(Elements),
-    /// Change what differs.
+    /// Apply a diff.
     Edit {
         /// Elements to delete. All of them exist.
         remove: Elements,
-        /// Elements to add.
         add: Elements,
         /// The renewal rules need longer timeouts.
         new_timeouts: bool,
     },
 }
 
-/// Whose addresses are guarded. A kernel may have no nftables for IPv6, so it is asked for them only where they are needed.
+/// The address families to fence. A kernel may lack nftables for IPv6, so those tables are created
+/// only when needed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Families {
-    /// IPv4 alone.
     #[default]
     V4,
-    /// IPv4 and IPv6.
     Both,
 }
 
 /// Determines the tables and their rules.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Layout {
-    /// Once there was an IPv6 VIP, its tables stay.
+    /// The IPv6 tables stay once there has been an IPv6 VIP.
     pub families: Families,
-    /// They only grow.
+    /// Timeouts only grow.
     pub timeouts: Timeouts,
 }
 
@@ -97,7 +93,7 @@ pub struct Layout {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Opening {
     stops_packets: bool,
-    /// Its lease is over or is given up, whatever the others' are.
+    /// Set if this VIP's lease has ended or was released, independently of the others.
     closed: Option<Closed>,
 }
 
@@ -111,31 +107,31 @@ struct Tables {
 /// The deadlines that renewals maintain.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 struct Deadlines {
-    /// The first end of all leases.
+    /// The earliest end of any lease.
     lease: BootInstant,
-    /// The fence has to stay armed until then.
+    /// The fence must stay armed until this time.
     armed: BootInstant,
 }
 
-/// The desired fence, and the one that the kernel was last given.
+/// The desired fence, and the one last written to the kernel.
 #[derive(Clone, Debug, Default)]
 pub struct Openings {
     wanted: Tables,
-    /// `None`: unknown.
+    /// `None` if unknown.
     in_kernel: Option<Tables>,
-    /// The VIPs in which the two may differ: one of a thousand, typically.
+    /// VIPs for which the two may differ, typically one in a thousand.
     touched: BTreeSet<IpAddr>,
-    /// When the kernel will have removed each address by its lifetime.
+    /// The time by which each address's kernel lifetime will have run out.
     expiries: BTreeMap<IpAddr, BootInstant>,
     next_sweep: BootInstant,
     deadlines: Deadlines,
-    /// The deadlines of the last renewal. `None`: a renewal is due in any case.
+    /// The deadlines of the last renewal. `None` forces a renewal.
     renewed: Option<Deadlines>,
 }
 
 impl Openings {
-    /// The VIP comes to an interface, or gets a new lifetime there, under a lease that ends at
-    /// `until`. By `guarded_until` the kernel will have removed the address.
+    /// Records that the VIP is being added or refreshed under a lease that ends at `until`. The
+    /// kernel will have expired the address by `guarded_until`.
     pub fn open(&mut self, vip: IpAddr, until: BootInstant, guarded_until: BootInstant, packets: Packets, now: BootInstant) {
         let running = Some(self.deadlines.lease).filter(|end| *end > now);
         self.deadlines.lease = running.map_or(until, |end| end.min(until));
@@ -156,7 +152,7 @@ impl Openings {
         self.wanted.layout.timeouts.cover(until - now, Duration::ZERO);
     }
 
-    /// The lease of this VIP is over, or is given up, and it may still be on an interface.
+    /// Records that the VIP's lease has ended or was released. The address may still be configured.
     pub fn close(&mut self, vip: IpAddr, closed: Closed) {
         if let Some(opening) = self.wanted.openings.get_mut(&vip) {
             self.touched.insert(vip);
@@ -164,7 +160,7 @@ impl Openings {
         }
     }
 
-    /// The VIP is on no interface any more.
+    /// Records that the VIP is no longer on any interface.
     pub fn forget(&mut self, vip: IpAddr) {
         self.expiries.remove(&vip);
         if self.wanted.openings.remove(&vip).is_some() {
@@ -172,7 +168,7 @@ impl Openings {
         }
     }
 
-    /// Forgets the VIPs that the kernel has removed by their lifetimes.
+    /// Forgets the VIPs whose kernel lifetimes have run out.
     pub fn sweep(&mut self, now: BootInstant) {
         if now >= self.next_sweep {
             self.next_sweep = now + SWEEP_INTERVAL;
@@ -181,7 +177,7 @@ impl Openings {
         }
     }
 
-    /// Whether no VIP may be on an interface.
+    /// Returns true if no VIP can be on an interface.
     pub fn is_empty(&self) -> bool {
         self.wanted.openings.is_empty()
     }
@@ -191,7 +187,7 @@ impl Openings {
         self.wanted.layout
     }
 
-    /// The first end of all leases.
+    /// The earliest end of any lease.
     pub fn lease_end(&self) -> BootInstant {
         self.deadlines.lease
     }
@@ -215,7 +211,7 @@ impl Openings {
         differs.then_some(FenceChange::Edit { remove, add, new_timeouts })
     }
 
-    /// The kernel has the desired tables: the change was made, or none was needed.
+    /// Records that the kernel has the desired tables.
     pub fn done(&mut self) {
         let touched = std::mem::take(&mut self.touched);
         match &mut self.in_kernel {
@@ -232,19 +228,19 @@ impl Openings {
         }
     }
 
-    /// Whether the kernel needs a renewal. A gain of less than a tick is not worth one.
+    /// Returns true if the kernel needs a renewal. A gain of less than a tick is not worth one.
     pub fn needs_renewal(&self) -> bool {
         let Deadlines { lease, armed } = self.deadlines;
         let is_current = |last: Deadlines| (last.lease..last.lease + TICK).contains(&lease) && armed <= last.armed;
         !self.is_empty() && !self.renewed.is_some_and(is_current)
     }
 
-    /// A renewal that began at `begun` has reached the kernel.
+    /// Records a successful renewal that started at `begun`.
     pub fn renewed(&mut self, begun: BootInstant) {
         self.renewed = Some(Deadlines { armed: begun + self.wanted.layout.timeouts.armed(), ..self.deadlines });
     }
 
-    /// The kernel's tables are not the ones that it was given.
+    /// Records that the kernel's tables no longer match those last written.
     pub fn lost(&mut self) {
         self.in_kernel = None;
     }

@@ -1,4 +1,4 @@
-//! What IPVS tells of itself beyond its tables: counters, connections, timeouts.
+//! IPVS runtime data: counters, connections and timeouts.
 
 use super::{
     family::Family,
@@ -13,21 +13,22 @@ use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
 };
 
-/// Everything that a listing shows.
+/// A snapshot of the IPVS tables with their counters.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Listing {
     /// `NVERSION`: major, minor, patch in a byte each.
     pub version: u32,
     /// Buckets of the connection table.
     pub table_size: u32,
-    /// All services, by their [`place`].
+    /// All services, ordered by [`sort_key`].
     pub services: Vec<ListedService>,
-    /// `run_estimation` is off: the kernel adds up no more what it counts, so that counters and rates are as they were then.
+    /// `run_estimation` is off, so counters and rates are frozen. The estimator thread also sums
+    /// the per-CPU counters.
     #[serde(default)]
     pub stands_still: bool,
 }
 
-/// Where a service stands in a listing: by address before by mark, IPv4 before IPv6, then by protocol, as ipvsadm has them.
+/// ipvsadm's order: address services before mark services, IPv4 before IPv6, then by protocol.
 pub fn place(key: &ServiceKey) -> (u32, Family, Option<(Protocol, IpAddr, u16)>) {
     match key {
         ServiceKey::Address { protocol, address, port } => (0, key.family(), Some((*protocol, *address, *port))),
@@ -35,37 +36,34 @@ pub fn place(key: &ServiceKey) -> (u32, Family, Option<(Protocol, IpAddr, u16)>)
     }
 }
 
-/// A service, and what it was used for.
+/// A service with its counters.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ListedService {
-    /// What identifies it.
     pub key: ServiceKey,
-    /// Its properties.
     pub options: ServiceOptions,
-    /// Since it was added, or its counters were last zeroed.
+    /// Counted since it was added or last zeroed.
     pub counters: Counters,
-    /// Its destinations, by address.
+    /// Sorted by address.
     pub dests: Vec<ListedDest>,
 }
 
-/// A destination, and what it was used for.
+/// A destination with its counters.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ListedDest {
-    /// What identifies it within its service.
     pub key: DestKey,
-    /// Its properties.
     pub dest: Dest,
-    /// Connections that are established, as far as the director can tell.
+    /// Established connections, as far as the director can tell.
     pub active: u32,
-    /// All others that it knows of.
+    /// All other connections.
     pub inactive: u32,
-    /// Clients that come to it again.
+    /// Persistence templates.
     pub persistent: u32,
-    /// Since it was added, or its counters were last zeroed.
+    /// Counted since it was added or last zeroed.
     pub counters: Counters,
 }
 
-/// `IPVS_STATS_ATTR_*`: totals, and the kernel's estimate for one second. The kernel brings both up to date every 2 s (`net/netfilter/ipvs/ip_vs_est.c`).
+/// `IPVS_STATS_ATTR_*`: totals and per-second rates, from clients (in) and to them (out). The
+/// kernel updates both every 2 s (`net/netfilter/ipvs/ip_vs_est.c`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the names say it: connections, packets and bytes from clients (in) and to them (out)")]
 pub struct Counters {
@@ -99,7 +97,8 @@ impl Counters {
 }
 
 impl Listing {
-    /// The tables of several directors as one, with counters summed up; `None` of none. A service or server is as the first of them has it.
+    /// Merges the listings of several directors and sums their counters. Other properties come from
+    /// the first listing that has the entry. `None` if there are no listings.
     pub fn together(tables: impl IntoIterator<Item = Listing>) -> Option<Listing> {
         let mut tables = tables.into_iter();
         let mut all = tables.next()?;
@@ -137,7 +136,7 @@ impl ListedService {
     }
 }
 
-/// For how long an idle connection is kept in the table, in seconds (`ipvsadm --set`).
+/// Idle timeouts of connection table entries, in seconds (`ipvsadm --set`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the kernel's own names")]
 pub struct Timeouts {
@@ -146,38 +145,33 @@ pub struct Timeouts {
     pub udp: u32,
 }
 
-/// What IPVS has beside its services, for another machine.
+/// IPVS state other than services, as returned to a remote caller.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct IpvsState {
-    /// `None`: IPVS is not loaded.
+    /// `None` if IPVS is not loaded.
     pub timeouts: Option<Timeouts>,
-    /// Its sync daemons.
     pub daemons: Vec<SyncDaemon>,
-    /// The first connections of the table, where they were asked for.
+    /// The first matching connections, if any were requested.
     pub connections: Vec<Connection>,
-    /// There are more than these.
+    /// True if `connections` is truncated.
     pub has_more: bool,
 }
 
-/// Which connections are asked for.
+/// Selects the connections to list.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub enum WantedConnections {
-    /// None at all.
     #[default]
     None,
-    /// All that there are.
     All,
-    /// Those to one virtual service.
+    /// Connections to one virtual service.
     To {
-        /// Its protocol.
         protocol: Protocol,
-        /// Its address and port; port 0: every port of that address.
+        /// Port 0 matches every port of the address.
         service: SocketAddr,
     },
 }
 
 impl WantedConnections {
-    /// Whether this is one of them.
     pub fn has(&self, connection: &Connection) -> bool {
         match self {
             Self::None => false,
@@ -194,31 +188,32 @@ impl WantedConnections {
 /// A line of `/proc/net/ip_vs_conn`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Connection {
-    /// `TCP`, `UDP`, `SCTP`, or `IP` for a template of persistence.
+    /// `TCP`, `UDP`, `SCTP`, or `IP` for a persistence template.
     pub protocol: String,
-    /// Seconds until it is forgotten.
+    /// Seconds until the entry expires.
     pub expires_s: u32,
-    /// The kernel's name of its state.
+    /// The kernel's name for the state.
     pub state: String,
     /// The client, the virtual service, and the real server.
     pub ends: [SocketAddr; 3],
-    /// The persistence engine and what it has read, where there is one.
+    /// The persistence engine and its data, if any.
     pub engine: Option<(String, String)>,
 }
 
-/// Why a line is no connection.
+/// The line is not a connection entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct NoConnection;
 
 impl fmt::Display for NoConnection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a line that is no connection")
+        f.write_str("not an IPVS connection entry")
     }
 }
 
 impl std::str::FromStr for Connection {
     type Err = NoConnection;
-    /// Reads `Pro FromIP FPrt ToIP TPrt DestIP DPrt State Expires [PEName PEData]` (`ip_vs_conn_seq_show`): IPv4 addresses are eight hex digits.
+    /// Parses `Pro FromIP FPrt ToIP TPrt DestIP DPrt State Expires [PEName PEData]`
+    /// (`ip_vs_conn_seq_show`).
     fn from_str(line: &str) -> Result<Self, NoConnection> {
         let words: Vec<&str> = line.split_whitespace().collect();
         let [protocol, ip1, port1, ip2, port2, ip3, port3, state, expires, engine @ ..] = &words[..] else {
@@ -236,7 +231,7 @@ impl std::str::FromStr for Connection {
     }
 }
 
-/// An address and a port as the kernel's texts have them: an IPv4 address is eight hex digits, a port four.
+/// Parses an address and port from /proc. An IPv4 address is eight hex digits, and a port is four.
 pub(super) fn end(ip: &str, port: &str) -> Option<SocketAddr> {
     let ip = match u32::from_str_radix(ip, 16) {
         Ok(bits) if ip.len() == 8 => Ipv4Addr::from_bits(bits).into(),
@@ -251,7 +246,7 @@ mod tests {
     use crate::model::{ForwardMethod, Scheduler, Weight};
 
     #[test]
-    fn connections_are_read_as_the_kernel_writes_them() {
+    fn parses_connection_lines() {
         let line = "TCP 0A00000A C5A4 0A000064 0050 0A000015 0050 SYN_RECV         59";
         let read: Connection = line.parse().unwrap();
         assert_eq!(read.ends.map(|end| end.to_string()), ["10.0.0.10:50596", "10.0.0.100:80", "10.0.0.21:80"]);
@@ -270,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn connections_to_one_service_are_told_from_others() {
+    fn filters_connections_by_service() {
         let connection: Connection = "TCP 0A00000A C5A4 0A000064 0050 0A000015 0050 ESTABLISHED 59".parse().unwrap();
         let to = |protocol, service: &str| WantedConnections::To { protocol, service: service.parse().unwrap() };
         for (wanted, is_one) in [
@@ -286,7 +281,8 @@ mod tests {
         }
     }
 
-    /// A service by TCP with so many connections so far, and its servers: the last number of their addresses, and connections that are open and were made.
+    /// A TCP service with a connection total. Each server is its last address byte, its active
+    /// connections and its total.
     fn service(address: &str, connections: u64, servers: &[(u8, u32, u64)]) -> ListedService {
         let address: IpAddr = address.parse().unwrap();
         let counted = |connections| Counters { connections, in_bytes_per_s: connections * 100, ..Counters::default() };
@@ -311,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn tables_of_several_directors_are_summed_up() {
+    fn merge_sums_counters_across_directors() {
         let dns = ServiceKey::Address { protocol: Protocol::Udp, address: [10, 0, 0, 100].into(), port: 53 };
         let dns = ListedService { key: dns, ..service("10.0.0.100", 1, &[]) };
         let one = table(vec![service("10.0.0.100", 7, &[(21, 2, 3), (23, 1, 4)]), dns.clone()]);

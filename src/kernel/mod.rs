@@ -1,6 +1,6 @@
-//! What a node's kernel has for LVS, and the trait [`DataPlane`] by which it is read and changed.
+//! The kernel state that LVS needs, and the [`DataPlane`] trait that reads and changes it.
 //!
-//! There are two implementations: [`io::Linux`] and [`FakeDataPlane`]. `io/contract.rs` tests both.
+//! `Linux` and `FakeDataPlane` implement the trait. One contract test suite runs against both.
 
 mod data_plane;
 mod fake;

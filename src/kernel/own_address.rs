@@ -1,41 +1,38 @@
-//! Which of a machine's addresses its agent shall have, from its addresses and default routes.
+//! Chooses the agent's address from the host's addresses and default routes.
 
 use super::family::Family;
 use crate::model::{host_prefix, is_one_network};
 use serde::Serialize;
 use std::{collections::BTreeSet, net::IpAddr};
 
-/// What an address of this machine is good for.
+/// The kind of a host address.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AddressUse {
-    /// Other machines reach this one at it.
+    /// A normal address, reachable from other hosts.
     Own,
-    /// The same, over a link that joins two machines only.
+    /// Reachable, but over a point-to-point link.
     PointToPoint,
-    /// A host address with a lifetime: of IPv4 from DHCP at some providers, but a VIP looks alike where the kernel keeps no marks (before Linux 5.18).
+    /// A host address with a lifetime. Some providers assign such IPv4 addresses by DHCP, but
+    /// before Linux 5.18 an unmarked VIP looks the same.
     HostWithLifetime,
-    /// A VIP that the agent has put there.
+    /// A VIP added by the agent.
     Vip,
-    /// On `lo`: loopback itself, or a VIP of a real server.
+    /// On `lo`: a loopback address, or a real server's VIP.
     Loopback,
-    /// Only good on one link, or in this machine.
+    /// Has link or host scope.
     OneLink,
 }
 
-/// An address of this machine.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HostAddress {
-    /// Its interface.
     pub interface: String,
-    /// The address.
     pub address: IpAddr,
-    /// Length of its prefix in bits.
+    /// Prefix length in bits.
     pub prefix: u8,
-    /// Others come first: of IPv4 another one of the same subnet, of IPv6 those that are not temporary or deprecated (RFC 8981, RFC 4862 §5.5.4).
+    /// A secondary IPv4 address, or a temporary or deprecated IPv6 one (RFC 8981, RFC 4862 §5.5.4).
     pub secondary: bool,
-    /// It has a lifetime, as from DHCP or a router's advertisement.
+    /// Has a lifetime, as from DHCP or a router advertisement.
     pub is_leased: bool,
-    /// What it is good for.
     pub good_for: AddressUse,
 }
 
@@ -49,86 +46,73 @@ impl HostAddress {
     }
 }
 
-/// One way out by a default route of the main table. A route with several next hops has one for each.
+/// One next hop of a default route in the main table.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DefaultRoute {
-    /// Whose packets it takes.
     pub family: Family,
-    /// Less is better.
+    /// Lower is preferred.
     pub metric: u32,
-    /// The interface.
     pub interface: String,
-    /// The next hop's address, if it has one.
     pub gateway: Option<IpAddr>,
-    /// The address that the route says this machine shall have as a source (`src` of ip-route(8)).
+    /// The route's preferred source address (`src` in ip-route(8)).
     pub source: Option<IpAddr>,
 }
 
-/// What the kernel says of this machine's place in the network.
+/// The host's interfaces, addresses and default routes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct HostNetwork {
-    /// All interfaces.
     pub interfaces: BTreeSet<String>,
-    /// All addresses, in the kernel's order.
+    /// In the kernel's order.
     pub addresses: Vec<HostAddress>,
-    /// All default routes.
     pub default_routes: Vec<DefaultRoute>,
 }
 
-/// What somebody has asked for.
+/// The operator's constraints on the address.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct WantedAddress {
-    /// This address.
     pub address: Option<IpAddr>,
-    /// One of this family; `None`: of IPv6 only where IPv4 gives none.
+    /// `None` prefers IPv4 and falls back to IPv6.
     pub family: Option<Family>,
-    /// One of this interface.
     pub interface: Option<String>,
-    /// The interface is that of the VIPs, too, and then `address` may be on another.
+    /// `interface` also names the VIP interface, so `address` may be on another one.
     pub interface_of_vips: bool,
 }
 
-/// Where an address was taken from.
+/// How the address was determined.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum TakenFrom {
-    /// It was given.
+    /// Given explicitly.
     Given,
-    /// The interface was given.
+    /// From the given interface.
     Interface,
-    /// The default route.
+    /// From the default route.
     DefaultRoute,
-    /// There is no default route, and no other address.
+    /// The only address of a host without a default route.
     OnlyAddress,
 }
 
-/// The address that was chosen.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ChosenAddress {
-    /// The address.
     pub address: IpAddr,
-    /// The interface that has it; `None`: none has it now.
+    /// `None` if the address is not configured yet.
     pub interface: Option<String>,
-    /// Where it was taken from.
     pub taken_from: TakenFrom,
-    /// What is legal and may not be meant.
+    /// Valid but suspicious aspects of the choice.
     pub warnings: Vec<String>,
 }
 
-/// Why no address was chosen.
+/// No address could be chosen.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{why}")]
 pub struct NoAddress {
-    /// The reason.
     pub why: String,
-    /// Addresses that may be given instead.
+    /// Addresses that the operator could give instead.
     pub candidates: Vec<HostAddress>,
 }
 
-/// Chooses this machine's address as it was asked for; where nothing was, by the default route of the lowest metric, or because it is the only one.
-///
-/// # Errors
-/// With the reason and the addresses that could be given.
+/// Chooses the node's address. Without constraints it uses the default route with the lowest
+/// metric, or the host's only address.
 pub fn choose(network: &HostNetwork, wanted: &WantedAddress) -> Result<ChosenAddress, NoAddress> {
     let families = wanted.family.map_or_else(|| vec![Family::V4, Family::V6], |family| vec![family]);
     match (wanted.address, &wanted.interface) {
@@ -152,20 +136,20 @@ fn given(
 ) -> Result<ChosenAddress, NoAddress> {
     let refuse = |why: String| Err(network.none(why));
     if address.is_loopback() || is_link_local(address) {
-        return refuse(format!("{address} does not reach other machines: the cluster needs an address that its nodes reach"));
+        return refuse(format!("{address} is not reachable from other machines: use an address that all nodes can reach"));
     }
     let found = network.addresses.iter().find(|found| found.address == address);
     let mut warnings = Vec::new();
     match found.map(|found| (found, found.good_for)) {
-        None => warnings.push(format!("{address} is on no interface of this machine now: the agent waits until it is")),
+        None => warnings.push(format!("{address} is not configured on this machine: the agent will wait for it")),
         Some((found, AddressUse::Vip)) => {
-            return refuse(format!("{address} on {} is a VIP, which moves: use the machine's own address", found.interface));
+            return refuse(format!("{address} on {} is a VIP and can move: use the machine's own address", found.interface));
         }
         Some((_, AddressUse::Loopback)) => {
-            return refuse(format!("{address} is on lo, where real servers have VIPs: use the address of a network interface"));
+            return refuse(format!("{address} is on lo, which holds the VIPs of real servers: use the address of a network interface"));
         }
         Some((found, AddressUse::PointToPoint)) => warnings.push(format!(
-            "{} joins two machines only: no VIP moves over it, and directors reach no real server over it",
+            "{} is a point-to-point link: it cannot carry VIPs or traffic from directors to real servers",
             found.interface
         )),
         Some((found, AddressUse::HostWithLifetime)) => warnings.push(format!(
@@ -178,10 +162,10 @@ fn given(
         && !interface_of_vips
         && found.interface != asked
     {
-        return refuse(format!("{address} is on {}, not on {asked}: leave --interface off", found.interface));
+        return refuse(format!("{address} is on {}, not on {asked}: omit --interface", found.interface));
     }
     if let Some(missing) = interface.filter(|asked| !network.interfaces.contains(*asked)) {
-        warnings.push(format!("there is no interface {missing} on this machine now"));
+        warnings.push(format!("interface {missing} does not exist on this machine yet"));
     }
     let interface = found.map(|found| found.interface.clone());
     Ok(ChosenAddress { address, interface, taken_from: TakenFrom::Given, warnings })
@@ -190,16 +174,16 @@ fn given(
 fn of_interface(network: &HostNetwork, interface: &str, families: &[Family]) -> Result<ChosenAddress, NoAddress> {
     if !network.interfaces.contains(interface) {
         let others: Vec<&str> = network.interfaces.iter().map(String::as_str).filter(|name| *name != "lo").collect();
-        let others = if others.is_empty() { "none but lo".to_owned() } else { others.join(", ") };
-        return Err(network.none(format!("there is no interface {interface} on this machine; it has {others}")));
+        let others = if others.is_empty() { "only lo".to_owned() } else { others.join(", ") };
+        return Err(network.none(format!("interface {interface} does not exist on this machine; it has {others}")));
     }
     match families.iter().find_map(|family| network.first_of(interface, *family, None)) {
         Some(found) => Ok(found.chosen(TakenFrom::Interface)),
-        None => Err(network.none(format!("{interface} has no {} address of its own that other machines reach", named(families)))),
+        None => Err(network.none(format!("{interface} has no usable {} address", named(families)))),
     }
 }
 
-/// `family`: one that has a default route.
+/// `family` must have a default route.
 fn of_default_route(network: &HostNetwork, family: Family) -> Result<ChosenAddress, NoAddress> {
     let routes: Vec<&DefaultRoute> = network.default_routes.iter().filter(|route| route.family == family).collect();
     let best = routes.iter().map(|route| route.metric).min().unwrap_or_default();
@@ -207,7 +191,7 @@ fn of_default_route(network: &HostNetwork, family: Family) -> Result<ChosenAddre
     let interfaces: BTreeSet<&str> = best.iter().map(|route| route.interface.as_str()).collect();
     if interfaces.len() > 1 {
         let interfaces: Vec<&str> = interfaces.into_iter().collect();
-        return Err(network.none(format!("the default route has several ways: over {}", interfaces.join(" and "))));
+        return Err(network.none(format!("the default route uses several interfaces: {}", interfaces.join(" and "))));
     }
     let Some(route) = best.first() else { return only_address(network, &[family]) };
     let found = match route.source {
@@ -217,7 +201,7 @@ fn of_default_route(network: &HostNetwork, family: Family) -> Result<ChosenAddre
     match found {
         Some(found) => Ok(found.chosen(TakenFrom::DefaultRoute)),
         None => Err(network.none(format!(
-            "the default route is on {}, which has no {} address of its own that could be taken",
+            "the default route is on {}, which has no usable {} address",
             route.interface,
             named(&[family])
         ))),
@@ -231,14 +215,13 @@ fn only_address(network: &HostNetwork, families: &[Family]) -> Result<ChosenAddr
     };
     match families.iter().map(of).find(|found| !found.is_empty()).as_deref() {
         None | Some([]) => {
-            Err(network.none(format!("this machine has no {} address that other machines reach", named(families))))
+            Err(network.none(format!("this machine has no usable {} address", named(families))))
         }
         Some([only]) => Ok(only.chosen(TakenFrom::OnlyAddress)),
-        Some(_) => Err(network.none("this machine has no default route, but several addresses".to_owned())),
+        Some(_) => Err(network.none("this machine has several addresses and no default route".to_owned())),
     }
 }
 
-/// Families in words.
 fn named(families: &[Family]) -> String {
     let name = |family: &Family| match family {
         Family::V4 => "IPv4",
@@ -247,7 +230,6 @@ fn named(families: &[Family]) -> String {
     families.iter().map(name).collect::<Vec<_>>().join(" or ")
 }
 
-/// Whether an address is good on one link only.
 pub fn is_link_local(address: IpAddr) -> bool {
     match address {
         IpAddr::V4(address) => address.is_link_local(),
@@ -264,8 +246,9 @@ impl HostNetwork {
         NoAddress { why, candidates: self.candidates().into_iter().cloned().collect() }
     }
 
-    /// The address from whose subnet the gateway is, as the kernel chooses a source; else the first of a whole subnet, since host addresses are mostly
-    /// VIPs of other programs; else the first. Routers of IPv6 have link-local addresses, and give machines others than the one that somebody has set.
+    /// Picks an address on `interface`. Prefers one in the gateway's subnet, as the kernel does.
+    /// Next comes any subnet address, since host addresses are usually other programs' VIPs. For
+    /// IPv6 a static address beats an autoconfigured one, and the gateway is usually link-local.
     fn first_of(&self, interface: &str, family: Family, gateway: Option<IpAddr>) -> Option<&HostAddress> {
         let is_here = |found: &&HostAddress| found.interface == interface && Family::of(&found.address) == family;
         let here = || self.candidates().into_iter().filter(is_here);

@@ -1,41 +1,43 @@
-//! Joins several readings of IPVS's list of connections, since each may leave some out. Pure.
+//! Merges several passes over the IPVS connection list, since each may skip entries. No I/O.
 //!
-//! The kernel gives `/proc/net/ip_vs_conn` out a page at a time, and looks for the place where it was before each (`ip_vs_conn_array` in
-//! `net/netfilter/ipvs/ip_vs_conn.c`):
-//! - Before Linux 6.13 it counts connections from the beginning of its table: for each that has ended meanwhile before that place, it leaves out one behind it.
-//! - Since then it counts within a bucket of the table, where the same happens.
-//! - Since Linux 7.1 the table grows and shrinks. While connections move to a new table, those that have moved are left out; once all have, the list goes on
-//!   in the new table, where others are behind that place.
+//! The kernel returns `/proc/net/ip_vs_conn` a page at a time, and seeks to its previous position
+//! before each page (`ip_vs_conn_array` in `net/netfilter/ipvs/ip_vs_conn.c`). Before Linux 6.13 it
+//! counts entries from the start of the table, so it skips one for each earlier entry that has
+//! expired meanwhile. Later kernels count within a bucket, with the same effect.
 //!
-//! Which ones are left out is chance, so that another reading has them.
+//! Since Linux 7.1 the table also resizes. During a resize the entries that have moved are skipped,
+//! and afterwards the listing continues in the new table, which has a different order.
+//!
+//! The skipped entries are random, so another pass finds them.
 
 use super::{listing::Connection, sync_message::SyncedConnection};
 use crate::model::Protocol;
 use std::{collections::BTreeMap, mem, net::SocketAddr, time::Duration};
 
-/// So often the list is read at most: where clients come all the time, each reading finds new connections.
+/// The pass limit. With steady traffic every pass finds new connections.
 const MOST_READINGS: u32 = 3;
-/// So long after the beginning the last reading ends, if it takes no longer than those before. A hundred thousand connections are read twice also by kernels before
-/// Linux 6.13, which take half a minute each time.
+/// No pass starts if it is expected to end later than this. It allows two passes over 100,000
+/// connections on kernels before Linux 6.13, which take half a minute each.
 const WITHIN: Duration = Duration::from_secs(70);
-/// An answer to another director holds so many, those of IPv6 too. Of others the kernel tells when they carry a packet.
+/// The most that fit one response to another director, even for IPv6. The kernel syncs the rest
+/// when they next carry a packet.
 const MOST_CONNECTIONS: usize = 400_000;
-/// Handshakes are taken only while fewer entries than this were found, so that a SYN flood cannot
+/// Handshakes are kept only while fewer entries than this were found, so that a SYN flood cannot
 /// crowd out established connections.
 const OPENING_BELOW: usize = 50_000;
 
-/// The connections that were found so far.
+/// The connections found so far.
 #[derive(Debug, Default)]
 pub struct Readings {
     found: BTreeMap<(Protocol, SocketAddr, SocketAddr), SyncedConnection>,
-    /// So many readings have ended.
+    /// Completed passes.
     ended: u32,
-    /// The present one has found connections that none before it has.
+    /// The current pass has found connections that earlier ones missed.
     has_more: bool,
 }
 
 impl Readings {
-    /// Takes a connection that is listed, if it is worth telling.
+    /// Adds a listed connection if it is worth syncing.
     pub fn take(&mut self, listed: &Connection) {
         if self.found.len() < MOST_CONNECTIONS
             && let Some(connection) = SyncedConnection::of_listed(listed)
@@ -45,13 +47,14 @@ impl Readings {
         }
     }
 
-    /// Ends a reading, so long after the first has begun. Returns whether another one is due: one that finds no more is the last.
+    /// Ends a pass, `elapsed` after the first began. Returns true if another is due. A pass that
+    /// finds nothing new is the last.
     pub fn end_one(&mut self, elapsed: Duration) -> bool {
         self.ended += 1;
         mem::take(&mut self.has_more) && self.ended < MOST_READINGS && elapsed + elapsed / self.ended <= WITHIN
     }
 
-    /// All that were found, each as it was listed last.
+    /// All connections found, each in its last listed state.
     pub fn into_connections(self) -> Vec<SyncedConnection> {
         self.found.into_values().collect()
     }
@@ -61,7 +64,8 @@ impl Readings {
 mod tests {
     use super::*;
 
-    /// Reads such lists of connections, given by their clients' ports, each within so many seconds. Returns how many it read, and the ports that it found.
+    /// Feeds lists of client ports, each taking `seconds`. Returns the number of passes and the
+    /// ports found.
     fn read(lists: &[&[u16]], seconds: u64) -> (u64, Vec<u16>) {
         let mut readings = Readings::default();
         for (number, list) in (1..).zip(lists) {
@@ -73,24 +77,24 @@ mod tests {
                 return (number, readings.into_connections().iter().map(|connection| connection.ends[0].port()).collect());
             }
         }
-        panic!("it reads on after {} times", lists.len());
+        panic!("still reading after {} passes", lists.len());
     }
 
     #[test]
-    fn the_list_is_read_until_a_reading_finds_no_more() {
+    fn reads_until_a_pass_finds_nothing_new() {
         assert_eq!(read(&[&[1, 2, 3], &[1, 2, 3], &[4]], 0), (2, vec![1, 2, 3]));
-        assert_eq!(read(&[&[1, 3], &[1, 2], &[2, 3], &[4]], 0), (3, vec![1, 2, 3]), "each reading leaves one out");
+        assert_eq!(read(&[&[1, 3], &[1, 2], &[2, 3], &[4]], 0), (3, vec![1, 2, 3]), "each pass skips one");
         assert_eq!(read(&[&[], &[1]], 0), (1, vec![]));
     }
 
     #[test]
-    fn clients_that_come_all_the_time_and_slow_kernels_end_it() {
+    fn pass_limit_and_time_budget_stop_reading() {
         let lists: [&[u16]; 4] = [&[1], &[1, 2], &[2, 3], &[3, 4]];
         assert_eq!([0, 20, 30, 40].map(|seconds| read(&lists, seconds).0), [3, 3, 2, 1]);
     }
 
     #[test]
-    fn a_connection_is_told_as_it_was_listed_last() {
+    fn last_listed_state_wins() {
         let mut readings = Readings::default();
         for (state, seconds) in [("ESTABLISHED", 900), ("FIN_WAIT", 120)] {
             let line = format!("TCP 0A000009 0FA0 0A000064 0050 0A000015 0050 {state} {seconds}");

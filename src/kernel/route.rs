@@ -16,9 +16,7 @@ use std::{
 /// An address and ports on which this machine serves clients of a NAT service.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct Endpoint {
-    /// The real server's address.
     pub address: IpAddr,
-    /// The transport protocol.
     pub protocol: Protocol,
     /// The real server's ports.
     pub ports: PortRange,
@@ -29,7 +27,7 @@ pub struct Endpoint {
 pub struct ReplyMark(pub u32);
 
 impl ReplyMark {
-    /// Set in every mark, so that the small numbers which people choose never match.
+    /// Set in every mark, so that the small marks that operators choose never match.
     pub const FLAG: u32 = 0x1000;
     /// The bits that number the gateway, from 1.
     pub const NUMBER: u32 = 0x3f;
@@ -37,7 +35,7 @@ impl ReplyMark {
     /// Tailscale (0xff0000) and CNI's portmap (0x2000). wg-quick's 0xca6c lacks the flag.
     pub const MASK: u32 = Self::FLAG | Self::NUMBER;
 
-    /// All marks, in rising order.
+    /// All marks in ascending order.
     pub fn all() -> impl Iterator<Item = Self> {
         (1..=Self::NUMBER).map(|number| Self(Self::FLAG | number))
     }
@@ -60,7 +58,7 @@ pub enum Selector {
     /// Packets from this address that have no other route. A socket needs some route before
     /// nftables sees its packets, and a server may have none to its clients.
     UnroutedFrom(IpAddr),
-    /// The same for sockets that have no source address yet when they look for a route.
+    /// Like `UnroutedFrom`, for sockets that have no source address yet when they look up a route.
     UnroutedPorts(Protocol, PortRange),
     /// All packets from an endpoint. Earlier releases used this, and it remains the fallback for
     /// kernels without nftables.
@@ -97,7 +95,6 @@ pub struct ReplyFilter {
 /// One endpoint in a [`ReplyFilter`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct FilteredService {
-    /// The address and ports.
     pub endpoint: Endpoint,
     /// The mark of responses whose flow is not remembered. `None`: all marks are in use.
     pub default: Option<ReplyMark>,
@@ -114,7 +111,7 @@ pub struct FilteredDirector {
     pub mark: Option<ReplyMark>,
 }
 
-/// The meaning of a frame that comes from no known director.
+/// How to classify a frame that comes from no known director.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 pub enum OtherSenders {
     /// All directors are known, so it is from a direct client.
@@ -132,7 +129,7 @@ pub struct ReturnPathState {
     /// This machine's addresses, except loopback and link-local ones. Like the next field, it
     /// is read only while there are reply routes.
     pub addresses: BTreeSet<IpAddr>,
-    /// Whether some program has turned connection tracking on.
+    /// True if some program has enabled connection tracking.
     pub tracks_connections: bool,
     /// The feature that the kernel has refused, if any.
     pub limit: Option<FilterLimit>,

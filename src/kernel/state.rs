@@ -1,4 +1,5 @@
-//! What the kernel has, in its own terms: any IPVS service, also one that this agent would never make.
+//! Kernel state in the kernel's own terms. It can represent any IPVS service, including foreign
+//! ones.
 
 use super::{
     family::Family,
@@ -18,29 +19,27 @@ use std::{
     time::Duration,
 };
 
-/// What identifies a virtual service in the kernel.
+/// Identifies an IPVS virtual service.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub enum ServiceKey {
-    /// Packets of a protocol to an address and port.
+    /// Matches a protocol, address and port.
     Address {
-        /// Transport protocol.
         protocol: Protocol,
-        /// The virtual address.
         address: IpAddr,
-        /// The virtual port; 0 for all ports of a persistent service.
+        /// 0 means all ports, for a persistent service.
         port: u16,
     },
-    /// Packets that have a firewall mark.
+    /// Matches a firewall mark.
     Mark {
-        /// The mark, never 0.
+        /// Never 0.
         mark: u32,
-        /// IPv4 or IPv6: each has its own services.
+        /// Each family has its own services.
         family: Family,
     },
 }
 
 impl ServiceKey {
-    /// The virtual address; `None` for a service by mark.
+    /// The virtual address, or `None` for a mark service.
     pub fn address(&self) -> Option<IpAddr> {
         match self {
             ServiceKey::Address { address, .. } => Some(*address),
@@ -48,7 +47,7 @@ impl ServiceKey {
         }
     }
 
-    /// The virtual port; 0 for all ports, and for a service by mark.
+    /// The virtual port. 0 for all ports and for a mark service.
     pub fn port(&self) -> u16 {
         match self {
             ServiceKey::Address { port, .. } => *port,
@@ -56,7 +55,6 @@ impl ServiceKey {
         }
     }
 
-    /// The family of its packets.
     pub fn family(&self) -> Family {
         match self {
             ServiceKey::Address { address, .. } => Family::of(address),
@@ -75,12 +73,10 @@ impl fmt::Display for ServiceKey {
     }
 }
 
-/// What identifies a destination within its service.
+/// Identifies a destination within its service.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct DestKey {
-    /// The real server's address.
     pub address: IpAddr,
-    /// The real server's port.
     pub port: u16,
 }
 
@@ -93,13 +89,13 @@ impl fmt::Display for DestKey {
 /// The properties of a service that can be edited without touching its destinations.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct ServiceOptions {
-    /// The scheduler's kernel name, which may be one that this agent does not know.
+    /// The kernel's name for the scheduler, possibly one unknown to the agent.
     pub scheduler: String,
-    /// `IP_VS_SVC_F_*` without the kernel's own `HASHED`.
+    /// `IP_VS_SVC_F_*` without the internal `HASHED`.
     pub flags: u32,
     /// Persistence timeout in seconds.
     pub timeout_s: u32,
-    /// Persistence granularity: an IPv4 netmask as it lies in memory, or an IPv6 prefix length.
+    /// Persistence granularity: an IPv4 netmask in network byte order, or an IPv6 prefix length.
     pub netmask: u32,
     /// Name of the persistence engine (`ipvsadm --pe`).
     pub persistence_engine: Option<String>,
@@ -113,19 +109,19 @@ pub const FLAG_ONE_PACKET: u32 = 0x4;
 const FIRST_SCHEDULER_FLAG: u32 = 3;
 
 impl ServiceOptions {
-    /// A plain service of a family, as `ipvsadm -A … -s scheduler` makes it.
+    /// The options that `ipvsadm -A … -s scheduler` sets.
     pub fn plain(scheduler: &Scheduler, family: Family) -> Self {
         let netmask = netmask(family, 32, 128);
         Self { scheduler: scheduler.kernel_name().to_owned(), flags: 0, timeout_s: 0, netmask, persistence_engine: None }
     }
 
-    /// The same with flags of the scheduler.
+    /// Adds scheduler flags and one-packet scheduling.
     pub fn with_flags(mut self, flags: SchedulerFlags, one_packet: bool) -> Self {
         self.flags |= u32::from(flags.bits()) << FIRST_SCHEDULER_FLAG | if one_packet { FLAG_ONE_PACKET } else { 0 };
         self
     }
 
-    /// The same with persistence.
+    /// Adds persistence.
     pub fn persistent(mut self, persistence: &Persistence, family: Family) -> Self {
         self.flags |= FLAG_PERSISTENT;
         self.timeout_s = u32::try_from(persistence.timeout.as_secs()).unwrap_or(u32::MAX);
@@ -134,17 +130,16 @@ impl ServiceOptions {
         self
     }
 
-    /// The flags of the scheduler.
     pub fn scheduler_flags(&self) -> SchedulerFlags {
         SchedulerFlags::new((self.flags >> FIRST_SCHEDULER_FLAG & 7) as u8)
     }
 
-    /// Whether each datagram is scheduled by itself.
+    /// Returns true if each datagram is scheduled separately.
     pub fn is_one_packet(&self) -> bool {
         self.flags & FLAG_ONE_PACKET != 0
     }
 
-    /// Whether it is persistent, and how; the prefix length of the other family is that of single addresses.
+    /// The persistence settings, if any. The other family gets a host prefix.
     pub fn persistence(&self, family: Family) -> Option<Persistence> {
         let prefix = match family {
             Family::V4 => u32::from_be(self.netmask).leading_ones(),
@@ -161,7 +156,7 @@ impl ServiceOptions {
     }
 }
 
-/// An IPv4 netmask as it lies in memory, or an IPv6 prefix length.
+/// An IPv4 netmask in network byte order, or an IPv6 prefix length.
 fn netmask(family: Family, ipv4_prefix: u8, ipv6_prefix: u8) -> u32 {
     match family {
         Family::V4 => u32::MAX.checked_shl(32 - u32::from(ipv4_prefix.min(32))).unwrap_or(0).to_be(),
@@ -182,7 +177,7 @@ impl fmt::Display for ServiceOptions {
     }
 }
 
-/// How the kernel forwards to a destination (`IP_VS_CONN_F_FWD_MASK`). Some may have been set by hand only.
+/// A destination's forwarding method (`IP_VS_CONN_F_FWD_MASK`). The agent never sets some of these.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub enum Forward {
     /// NAT (`ipvsadm -m`).
@@ -195,7 +190,7 @@ pub enum Forward {
     Direct,
     /// Cache bypass.
     Bypass,
-    /// A method that this agent does not know.
+    /// A method unknown to the agent.
     Other(u32),
 }
 
@@ -214,7 +209,7 @@ impl Forward {
 }
 
 impl Forward {
-    /// The method with the kernel's number. `tunnel`: what the kernel says of its tunnel, if it is one.
+    /// Converts the kernel's number. `tunnel` is used only for the tunnel method.
     pub fn of_kernel(number: u32, tunnel: Tunnel) -> Self {
         match number {
             0 => Forward::Masquerade,
@@ -237,7 +232,8 @@ impl From<ForwardMethod> for Forward {
     }
 }
 
-/// The kernel's numbers of a tunnel: type (`IP_VS_CONN_F_TUNNEL_TYPE_*`), UDP port, flags (`IP_VS_TUNNEL_ENCAP_FLAG_*`).
+/// Encodes a tunnel as type (`IP_VS_CONN_F_TUNNEL_TYPE_*`), UDP port and flags
+/// (`IP_VS_TUNNEL_ENCAP_FLAG_*`).
 pub const fn tunnel_numbers(tunnel: Tunnel) -> (u8, u16, u16) {
     let flags = match tunnel.checksum() {
         TunnelChecksum::None => 0,
@@ -251,7 +247,7 @@ pub const fn tunnel_numbers(tunnel: Tunnel) -> (u8, u16, u16) {
     }
 }
 
-/// The tunnel with these numbers; `None`: this agent does not know it.
+/// The inverse of [`tunnel_numbers`]. `None` for an unknown tunnel.
 pub const fn tunnel_of_numbers(kind: u8, port: u16, flags: u16) -> Option<Tunnel> {
     let checksum = match flags {
         0 => TunnelChecksum::None,
@@ -283,13 +279,12 @@ impl fmt::Display for Forward {
 /// A destination's properties.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct Dest {
-    /// Its weight; 0 means no new connections.
+    /// 0 means no new connections.
     pub weight: u32,
-    /// How it is reached.
     pub forward: Forward,
-    /// No new connections above so many; 0 for no limit.
+    /// Stop scheduling above this many connections. 0 means no limit.
     pub upper_threshold: u32,
-    /// New connections again below so many.
+    /// Resume scheduling below this many connections.
     pub lower_threshold: u32,
     /// Its connections keep their conntrack entry, which source NAT needs. IPv4 only; listings do not show it.
     #[serde(skip)]
@@ -302,7 +297,7 @@ impl Dest {
         Self { weight: u32::from(weight.0), forward: forward.into(), upper_threshold: 0, lower_threshold: 0, conntrack: false }
     }
 
-    /// The same with limits.
+    /// Adds connection limits.
     pub fn limited(self, Thresholds { upper, lower }: Thresholds) -> Self {
         Self { upper_threshold: upper, lower_threshold: lower, ..self }
     }
@@ -324,36 +319,34 @@ impl fmt::Display for Dest {
 /// A virtual service with its destinations.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct IpvsService {
-    /// Properties of the service itself.
     pub options: ServiceOptions,
-    /// Its destinations.
     pub dests: BTreeMap<DestKey, Dest>,
 }
 
-/// All that the agent reads from the kernel, in its network namespace.
+/// Everything that the agent reads from the kernel in its network namespace.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct KernelState {
-    /// All virtual services.
     pub services: Shared<BTreeMap<ServiceKey, IpvsService>>,
-    /// Addresses with a host prefix on `lo`, without loopback addresses.
+    /// Host addresses on `lo`, excluding loopback addresses.
     pub lo_addresses: BTreeSet<IpAddr>,
-    /// IPv4 addresses on `lo` with a shorter prefix, by which the machine takes the whole network for its own.
+    /// IPv4 addresses on `lo` with a shorter prefix, which make the whole network local.
     pub lo_networks: BTreeSet<IpAddr>,
-    /// The networks that this machine is in: an address of its own in each with the length of its prefix, and the interface.
+    /// Maps each local address and prefix length to its interface.
     pub networks: BTreeMap<(IpAddr, u8), String>,
-    /// The routes that the agent has set for answers of real servers.
+    /// The agent's routes for NAT responses.
     pub reply_routes: BTreeSet<ReplyRoute>,
     /// The filters that mark responses for those routes, and the facts that they depend on.
     pub return_path: ReturnPathState,
-    /// The settings that the agent may hold, by name (see [`Setting`]), as far as this kernel has them.
+    /// The current values of the settings that the agent may manage (see [`Setting`]). Omits any
+    /// that this kernel lacks.
     pub settings: BTreeMap<String, String>,
-    /// What they were before the agent changed them.
+    /// The original values of the settings that the agent has changed.
     pub former_settings: BTreeMap<String, String>,
 }
 
 impl KernelState {
-    /// The interface by which an address is reached without a router; `None`: there is none, or an interface of this machine has the address. `lo` does not
-    /// count: a VIP may be there still, and not be meant to.
+    /// The interface on whose subnet `address` lies. `None` if there is none or the address is
+    /// local. `lo` is ignored, since it may hold a stale VIP.
     pub fn interface_to(&self, address: IpAddr) -> Option<&str> {
         if self.networks.keys().any(|(own, _)| *own == address) {
             return None;
@@ -362,7 +355,7 @@ impl KernelState {
         network.map(|(_, interface)| interface.as_str())
     }
 
-    /// The interface that has this address of this machine.
+    /// The interface that has this local address.
     pub fn interface_with(&self, address: IpAddr) -> Option<&str> {
         self.networks.iter().find(|((own, _), _)| *own == address).map(|(_, interface)| interface.as_str())
     }
@@ -372,7 +365,7 @@ impl KernelState {
         self.former_settings.get(name).or_else(|| self.settings.get(name)).map(String::as_str)
     }
 
-    /// Whether these settings have the effect that the agent needs, whoever set them. One that the kernel does not have hinders nothing.
+    /// Returns true if all these settings are in force, regardless of who set them.
     pub fn has(&self, settings: &[Setting]) -> bool {
         settings.iter().all(|setting| setting.is_in_force(&self.settings))
     }

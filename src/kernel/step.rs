@@ -1,4 +1,4 @@
-//! One change of the kernel, as a plan lists it and a log shows it.
+//! Single kernel changes, as planned, executed and logged.
 
 use super::{
     family::Family,
@@ -8,20 +8,18 @@ use super::{
 };
 use std::{collections::BTreeMap, fmt, net::IpAddr, sync::Arc};
 
-/// One change. There is none that flushes: whatever is not named stays as it is.
+/// One kernel change. No step flushes: anything that is not named stays as it is.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Step {
-    /// Of IPVS's tables.
     Ipvs(IpvsStep),
-    /// Of the VIPs on `lo`, on a real server.
+    /// A VIP on a real server's `lo`.
     Address(AddressStep),
-    /// Of the ways that answers of a real server take.
+    /// A NAT server's return path.
     Route(RouteStep),
-    /// Of settings that the agent holds as long as it needs them.
     Setting(SettingStep),
 }
 
-/// One change of IPVS's tables.
+/// A change to the IPVS tables.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum IpvsStep {
     /// Removes a service with its destinations.
@@ -30,30 +28,29 @@ pub enum IpvsStep {
     AddService(ServiceKey, ServiceOptions),
     /// Changes a service; its destinations and connections stay.
     EditService(ServiceKey, ServiceOptions),
-    /// Adds a destination to a service.
     AddDest(ServiceKey, DestKey, Dest),
     /// Changes a destination; its connections stay.
     EditDest(ServiceKey, DestKey, Dest),
-    /// Removes a destination, given as it is now. Its weight becomes 0 first: where the kernel keeps connections of removed destinations for
-    /// a while, it then still schedules their clients anew, instead of dropping what they send.
+    /// Removes a destination, given with its current properties. Its weight is set to 0 first, so
+    /// that kernels which keep its connections for a while reschedule those clients instead of
+    /// dropping their packets.
     RemoveDest(ServiceKey, DestKey, Dest),
 }
 
-/// One change of a VIP on `lo`.
+/// A change to the VIPs on `lo`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum AddressStep {
-    /// Takes a VIP off `lo`.
     Remove(IpAddr),
-    /// Puts a VIP on `lo`. Not done when a sysctl that keeps it silent could not be set: the address would leak.
+    /// Skipped if ARP suppression could not be set, because the server would then answer for the
+    /// VIP.
     Add(IpAddr),
 }
 
-/// One change of a NAT server's return path.
+/// A change to a NAT server's return path.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum RouteStep {
     /// Removes a route. It stays if an earlier step failed to install its replacement.
     Remove(ReplyRoute),
-    /// Adds a route.
     Add(ReplyRoute),
     /// Installs or replaces the filter that marks responses.
     SetFilter(Family, Arc<ReplyFilter>),
@@ -61,18 +58,17 @@ pub enum RouteStep {
     RemoveFilter(Family),
 }
 
-/// One change of a setting that the agent holds as long as it needs it.
+/// A change to a setting that the agent maintains.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum SettingStep {
-    /// Puts the former value back, unless another program has changed the agent's meanwhile, and forgets it. One that keeps addresses on `lo` silent stays
-    /// when the removal of an address before it failed.
+    /// Restores and forgets the original value, unless another program has changed the setting
+    /// since. ARP suppression stays if removing an address failed.
     Restore(String),
-    /// Sets a sysctl, after its former value is safe on disk.
+    /// Saves the original value to disk, then sets the new one.
     Set(String, String),
 }
 
 impl Step {
-    /// The change of IPVS's tables that it is, if it is one.
     pub fn ipvs(&self) -> Option<&IpvsStep> {
         match self {
             Step::Ipvs(step) => Some(step),
@@ -80,12 +76,12 @@ impl Step {
         }
     }
 
-    /// Whether IPVS hears of other directors' connections from then on, and did not before.
+    /// Returns true if this step starts the backup sync daemon.
     pub fn begins_to_hear(&self) -> bool {
         matches!(self, Step::Setting(SettingStep::Set(name, _)) if *name == settings::SYNC_DAEMONS[1])
     }
 
-    /// Whether this step must not be tried after `failed` has failed.
+    /// Returns true if this step must be skipped once `failed` has failed.
     pub fn is_voided_by(&self, failed: &Step) -> bool {
         match (self, failed) {
             (Step::Setting(SettingStep::Restore(name)), Step::Address(AddressStep::Remove(_)))
@@ -105,7 +101,7 @@ impl From<IpvsStep> for Step {
 }
 
 impl IpvsStep {
-    /// What a kernel's tables are when it has done this step.
+    /// Applies this step to a copy of the kernel's tables.
     pub fn apply_to(&self, tables: &mut BTreeMap<ServiceKey, IpvsService>) {
         match self {
             IpvsStep::AddService(key, options) => {
@@ -122,7 +118,6 @@ impl IpvsStep {
         }
     }
 
-    /// The service that it changes.
     pub fn service(&self) -> &ServiceKey {
         match self {
             IpvsStep::RemoveService(service)
@@ -135,7 +130,7 @@ impl IpvsStep {
     }
 }
 
-/// The kernel refuses to change a service that is not there: such a step was not done.
+/// Ignores a missing service, as the kernel would have rejected the step.
 fn change(tables: &mut BTreeMap<ServiceKey, IpvsService>, key: &ServiceKey, change: impl FnOnce(&mut IpvsService)) {
     if let Some(service) = tables.get_mut(key) {
         change(service);
@@ -170,7 +165,7 @@ impl fmt::Display for AddressStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             AddressStep::Remove(address) => write!(f, "remove {address} from lo"),
-            AddressStep::Add(address) => write!(f, "put {address} on lo"),
+            AddressStep::Add(address) => write!(f, "add {address} to lo"),
         }
     }
 }
@@ -178,8 +173,8 @@ impl fmt::Display for AddressStep {
 impl fmt::Display for RouteStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            RouteStep::Remove(route) => write!(f, "stop sending {route}"),
-            RouteStep::Add(route) => write!(f, "send {route}"),
+            RouteStep::Remove(route) => write!(f, "stop routing {route}"),
+            RouteStep::Add(route) => write!(f, "route {route}"),
             RouteStep::SetFilter(Family::V4, _) => f.write_str("mark IPv4 responses of NAT services"),
             RouteStep::SetFilter(Family::V6, _) => f.write_str("mark IPv6 responses of NAT services"),
             RouteStep::RemoveFilter(Family::V4) => f.write_str("stop marking IPv4 responses"),
@@ -191,14 +186,14 @@ impl fmt::Display for RouteStep {
 impl fmt::Display for SettingStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            SettingStep::Restore(name) => write!(f, "put the former {} back", dotted(name)),
+            SettingStep::Restore(name) => write!(f, "restore {}", dotted(name)),
             SettingStep::Set(name, value) => write!(f, "set {} to {value}", dotted(name)),
         }
     }
 }
 
-/// A sysctl as sysctl(8) takes it, so that it can be looked at: where an interface has a dot in its name, as that of a VLAN has, a slash stands for it. Other
-/// settings have names of the agent's own.
+/// Formats a sysctl path as sysctl(8) accepts it: dots and slashes are swapped, so a VLAN's dot
+/// becomes a slash. Pseudo-settings keep their names.
 fn dotted(name: &str) -> String {
     if !name.starts_with("net/") {
         return name.to_owned();
@@ -216,7 +211,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_setting_is_named_as_sysctl_takes_it() {
+    fn setting_names_use_sysctl_syntax() {
         let set = SettingStep::Set("net/ipv4/conf/eth0.100/send_redirects".into(), "0".into());
         assert_eq!(set.to_string(), "set net.ipv4.conf.eth0/100.send_redirects to 0");
         let tunnel = SettingStep::Set("tunnel/gre/192.0.2.21".into(), "up".into());

@@ -1,4 +1,4 @@
-//! A daemon of IPVS by which directors tell each other of connections, and its text as the value of a setting. Pure.
+//! An IPVS connection sync daemon, and its text form as a setting value. No I/O.
 
 use crate::model::ConnectionSync;
 use serde::{Deserialize, Serialize};
@@ -8,32 +8,32 @@ use std::{
     str::FromStr,
 };
 
-/// The value of its setting while none runs.
+/// The setting's value while no daemon runs.
 pub const STOPPED: &str = "stopped";
-/// Ends the value of a daemon whose interface or start-up settings have changed since its start.
+/// Appended to the value of a daemon whose interface or start-up settings have changed since it
+/// started.
 pub const OUTDATED: &str = " (outdated)";
 /// The group of the private daemon; see [`SyncDaemon::private`].
 const PRIVATE_GROUP: IpAddr = IpAddr::V4(Ipv4Addr::new(239, 255, 76, 86));
 
-/// A daemon that tells connections to other directors, or hears of them (`ipvsadm --start-daemon`).
+/// The options of a sync daemon (`ipvsadm --start-daemon`).
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct SyncDaemon {
-    /// It tells; otherwise it hears.
+    /// A master sends connections, and a backup receives them.
     pub is_master: bool,
-    /// The interface that it uses.
     pub interface: String,
-    /// Only daemons with the same number understand each other.
+    /// The sync ID. Daemons ignore messages with another one.
     pub id: u32,
-    /// Longest datagram, in bytes.
+    /// Maximum datagram size.
     pub max_bytes: u16,
     /// Multicast group and port.
     pub group: SocketAddr,
-    /// Hops that a datagram may take.
+    /// Multicast TTL.
     pub ttl: u8,
 }
 
 impl SyncDaemon {
-    /// What the rules want, on this interface.
+    /// The daemon that the cluster configuration asks for on this interface.
     pub fn wanted(is_master: bool, sync: &ConnectionSync, interface: &str) -> Self {
         let ConnectionSync { interface: _, id, group, port, ttl, max_bytes } = *sync;
         let (interface, id, group) = (interface.to_owned(), id.into(), SocketAddr::new(group, port));
@@ -47,12 +47,12 @@ impl SyncDaemon {
         Self { is_master: false, interface: "lo".to_owned(), id: id.into(), max_bytes: 1472, group, ttl: 1 }
     }
 
-    /// Whether it came from [`SyncDaemon::private`].
+    /// Returns true for a daemon from [`SyncDaemon::private`].
     pub fn is_private(&self) -> bool {
         self.interface == "lo" && self.group.ip() == PRIVATE_GROUP
     }
 
-    /// Reads what [`SyncDaemon`] shows; `None`: it is no such text.
+    /// Parses the `Display` form.
     pub fn of_text(is_master: bool, text: &str) -> Option<Self> {
         fn next<T: FromStr>(words: &mut std::str::Split<'_, char>, name: &str) -> Option<T> {
             words.next()?.strip_prefix(name)?.strip_prefix('=')?.parse().ok()
@@ -69,7 +69,7 @@ impl SyncDaemon {
     }
 }
 
-/// In the words of `ipvsadm -L --daemon`.
+/// Uses the field names of `ipvsadm -L --daemon`.
 impl fmt::Display for SyncDaemon {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { is_master: _, interface, id, max_bytes, group, ttl } = self;
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_daemon_is_read_as_it_is_shown() {
+    fn text_form_round_trips() {
         for group in ["224.0.0.81", "ff02::81"] {
             let sync = ConnectionSync::in_group(group.parse().unwrap());
             let daemon = SyncDaemon::wanted(true, &sync, "eth0");

@@ -1,4 +1,5 @@
-//! Connections as directors tell each other of them: the messages of IPVS's sync daemons, version 1 (`net/netfilter/ipvs/ip_vs_sync.c`). Pure.
+//! Encodes connections as IPVS sync messages, version 1 (`net/netfilter/ipvs/ip_vs_sync.c`). No
+//! I/O.
 
 use super::{
     family::Family,
@@ -12,24 +13,25 @@ use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
 };
 
-/// Of a message, and of a connection without its addresses.
+/// Sizes of the message header, and of a connection without its addresses.
 const HEADER_BYTES: usize = 8;
 const CONNECTION_BYTES: usize = 24;
-/// A message counts its connections in a byte.
+/// A message's connection count is one byte.
 const MOST_CONNECTIONS: usize = 255;
 /// `SYNC_PROTO_VER`
 const VERSION: u8 = 1;
-/// `IP_VS_CONN_F_NOOUTPUT`: answers do not pass the director.
+/// `IP_VS_CONN_F_NOOUTPUT`: responses bypass the director.
 const FLAG_NO_OUTPUT: u32 = 0x80;
-/// `IP_VS_CONN_F_INACTIVE`: it counts as inactive.
+/// `IP_VS_CONN_F_INACTIVE`
 const FLAG_INACTIVE: u32 = 0x100;
-/// `IP_VS_CONN_F_TEMPLATE`: it says to which server a client's next connections go.
+/// `IP_VS_CONN_F_TEMPLATE`: a persistence template.
 const FLAG_TEMPLATE: u32 = 0x1000;
 
 /// `ip_vs_check_template` gives this server port to a template whose server is unavailable.
 const INVALID_PORT: u16 = 0xffff;
 
-/// The states that last, by the kernel's names and numbers. A connection in another one is about to be in one of these, of which the kernel tells, or to end.
+/// The long-lived states, with the kernel's names and numbers. A connection in any other state soon
+/// ends, or enters one of these and is then synced by the kernel.
 const STATES: [(Protocol, &str, u16); 5] = [
     (Protocol::Tcp, "ESTABLISHED", 1),
     (Protocol::Tcp, "FIN_WAIT", 4),
@@ -66,35 +68,35 @@ pub struct Route {
     pub mark: u32,
 }
 
-/// The occasion for taking in connections.
+/// The reason for importing connections.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Intake {
-    /// `[ipvs.sync]` has missed some. Entries that exist here stay.
+    /// `[ipvs.sync]` has missed some. Existing entries stay.
     Refill,
     /// The sender still forwards for these virtual addresses, so its entries replace those here.
     /// Starts the private daemon if no other runs.
     BeforeMove(BTreeSet<IpAddr>),
-    /// This director forwards by now, so its entries stay. Starts the private daemon too.
+    /// This director already forwards, so its entries stay. Also starts the private daemon.
     AfterMove,
 }
 
-/// A connection that a director has, for another one.
+/// A connection entry, as sent to another director.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct SyncedConnection {
-    /// Transport protocol. TCP in the template of a service by mark, which has none.
+    /// TCP stands in for the template of a mark service, which has no protocol.
     pub protocol: Protocol,
-    /// The client, the virtual service, and the real server. The port of a client is 0 where this says to which server its next connections go.
+    /// The client, the virtual service and the real server. A template has client port 0.
     pub ends: [SocketAddr; 3],
-    /// The kernel's number of its state.
+    /// The kernel's state number.
     pub state: u16,
-    /// It counts as active.
     pub is_active: bool,
-    /// Seconds until it is forgotten.
+    /// Seconds until the entry expires.
     pub expires_s: u32,
 }
 
 impl SyncedConnection {
-    /// `None`: it is not worth telling, or cannot be told: a persistence engine knows more of it than is listed.
+    /// Returns `None` if the entry is not worth syncing or cannot be synced. The list omits part of
+    /// a persistence engine's data.
     pub fn of_listed(connection: &Connection) -> Option<Self> {
         let Connection { expires_s, state, ends, engine, .. } = connection;
         let (protocol, ..) = Self::key_of_listed(connection)?;
@@ -117,34 +119,34 @@ impl SyncedConnection {
         is_expressible.then_some(Self { protocol, ends, state: 0, is_active: false, expires_s: 1 })
     }
 
-    /// Whether its handshake is incomplete.
+    /// Returns true if the handshake is incomplete.
     pub fn is_opening(&self) -> bool {
         !self.is_template() && OPENING.iter().any(|(protocol, _, state)| (*protocol, *state) == (self.protocol, self.state))
     }
 
-    /// What tells it from others.
+    /// Protocol, client and service, which identify the entry.
     pub fn key(&self) -> (Protocol, SocketAddr, SocketAddr) {
         (self.protocol, self.ends[0], self.ends[1])
     }
 
-    /// The [`key`](Self::key) of one that is listed, also where it is not worth telling; `None`: it
-    /// is none of these protocols,
-    /// or a template that the kernel has invalidated, which stays listed beside its replacement.
+    /// The [`key`](Self::key) of a listed entry, even one that is not worth syncing. `None` for
+    /// other protocols, and for an invalidated template, which stays listed beside its replacement.
     pub fn key_of_listed(connection: &Connection) -> Option<(Protocol, SocketAddr, SocketAddr)> {
         let [client, service, server] = connection.ends;
         let is_invalidated = client.port() == 0 && server.port() == INVALID_PORT;
         (!is_invalidated).then_some((protocol_of(&connection.protocol)?, client, service))
     }
 
-    /// Whether it says to which server a client's next connections go.
+    /// Returns true for a persistence template.
     pub fn is_template(&self) -> bool {
         self.ends[0].port() == 0
     }
 
-    /// How a director with these tables forwards it, and for how many seconds the service remembers a client's server; `None`: it has no such service, or
-    /// no such server in it.
+    /// The route by which these tables would forward the connection, and the service's persistence
+    /// timeout. `None` if the service or server is missing.
     ///
-    /// The kernel lists no marks, so a connection goes to the first marked service with its server.
+    /// The kernel lists no marks, so a connection goes to the first mark service that has its
+    /// server.
     pub fn forward_by(&self, tables: &BTreeMap<ServiceKey, IpvsService>) -> Option<(Route, u32)> {
         let [_, service, server] = self.ends;
         let through = |IpvsService { options, dests }: &IpvsService, mark| {
@@ -202,7 +204,7 @@ impl SyncedConnection {
     }
 }
 
-/// By the kernel's name.
+/// Parses the kernel's protocol name.
 fn protocol_of(name: &str) -> Option<Protocol> {
     match name {
         "TCP" | "IP" => Some(Protocol::Tcp),
@@ -212,7 +214,7 @@ fn protocol_of(name: &str) -> Option<Protocol> {
     }
 }
 
-/// The datagrams, none longer than `max_bytes`, that tell daemons with this id of connections, each with the way that it is forwarded.
+/// Encodes the connections as datagrams of at most `max_bytes` for sync ID `id`.
 pub fn messages(id: u8, max_bytes: usize, connections: &[(SyncedConnection, Route)]) -> Vec<Vec<u8>> {
     let mut messages = Vec::new();
     let mut rest = connections;
@@ -243,7 +245,7 @@ mod tests {
         model::{ForwardMethod, Scheduler, Weight},
     };
 
-    /// Linux 7.3's own message of these connections, behind the header of UDP.
+    /// The UDP payload that Linux 7.3 sends for the connections in `LISTED`.
     const MESSAGE: &str = "\
         00070098030100000006002400001183000000000050005000000000000001680a0000090a0000640a000015000600240000008300010fa000500050\
         00000000000003840a0000090a0000640a000015011100480000018300000fa100350035000000000000012c20010db8000000000000000000000009\
@@ -262,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn connections_are_told_as_the_kernel_tells_them() {
+    fn encoding_matches_the_kernel() {
         let connections = LISTED.map(|line| (synced(line).unwrap(), DIRECT));
         let [message] = &messages(7, 1472, &connections)[..] else { panic!("more than one message") };
         let hex: String = message.iter().map(|byte| format!("{byte:02x}")).collect();
@@ -270,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn no_message_is_too_long_and_none_is_lost() {
+    fn messages_respect_the_size_limit() {
         let connections = vec![(synced(LISTED[1]).unwrap(), DIRECT); 1000];
         for (max_bytes, count) in [(1472, 25), (65487, 4)] {
             let messages = messages(1, max_bytes, &connections);
@@ -280,19 +282,19 @@ mod tests {
     }
 
     #[test]
-    fn what_ends_by_itself_is_not_told() {
+    fn closed_connections_are_not_synced() {
         let tcp = |state: &str| synced(&format!("TCP 0A000009 0FA0 0A000064 0050 0A000015 0050 {state} 60"));
         assert_eq!(["TIME_WAIT", "CLOSE"].map(tcp), [None, None]);
         assert_eq!(["SYN_RECV", "FIN_WAIT"].map(|state| tcp(state).unwrap().is_opening()), [true, false]);
         let closed = LISTED[1].replace("ESTABLISHED", "CLOSE").parse().unwrap();
         let key = SyncedConnection::key_of_listed(&closed);
-        assert_eq!(key, synced(LISTED[1]).map(|connection| connection.key()), "it is known to be there nevertheless");
+        assert_eq!(key, synced(LISTED[1]).map(|connection| connection.key()), "it still has a key");
         assert_eq!(tcp("CLOSE_WAIT").map(|connection| (connection.state, connection.is_active)), Some((7, false)));
         assert_eq!(tcp("ESTABLISHED").map(|connection| (connection.state, connection.is_active)), Some((1, true)));
     }
 
     #[test]
-    fn a_director_takes_what_it_would_forward_itself() {
+    fn route_needs_a_matching_service_and_server() {
         let connection = synced(LISTED[1]).unwrap();
         let options = ServiceOptions { timeout_s: 360, ..ServiceOptions::plain(&Scheduler::Wlc, Family::V4) };
         let with = |service_port, dest_port| {

@@ -13,7 +13,7 @@ pub const MODPROBE_FILE: &str = "/etc/modprobe.d/00-lvs-agent.conf";
 
 /// The default of `CONFIG_IP_VS_TAB_BITS`.
 const STOCK_BITS: u32 = 12;
-/// Linux 6.1 answers a larger value by using its default (`ip_vs_conn_init`).
+/// Linux 6.1 falls back to its default for larger values (`ip_vs_conn_init`).
 const PORTABLE_BITS: u32 = 20;
 /// A bucket takes 8 bytes, so the table takes less than 1% of the memory.
 const MEMORY_PER_BUCKET: u64 = 2048;
@@ -59,7 +59,6 @@ pub struct LoadedTable {
 pub enum TableProblem {
     /// IPVS has long chains in its buckets.
     IpvsOverloaded {
-        /// The present table.
         table: LoadedTable,
         /// The suggested size.
         better_bits: u32,
@@ -72,14 +71,14 @@ pub enum TableProblem {
 }
 
 impl TableProblem {
-    /// Judges IPVS's table. `reported`: the last check found it overloaded.
+    /// Checks the IPVS table. `reported` is true if the last check found it overloaded.
     pub fn of_ipvs(table: LoadedTable, connections: u64, machine_bits: u32, reported: bool) -> Option<Self> {
         let larger = table.bits + OVERLOADED_PER_BUCKET.ilog2();
         let better_bits = if table.bits < PORTABLE_BITS { larger.max(machine_bits).min(PORTABLE_BITS) } else { larger };
         exceeds(connections, OVERLOADED_PER_BUCKET << table.bits, reported).then_some(Self::IpvsOverloaded { table, better_bits })
     }
 
-    /// Judges connection tracking, for which a limit of 0 means none.
+    /// Checks the conntrack table. A limit of 0 means unlimited.
     pub fn of_conntrack(entries: u64, limit: u64, reported: bool) -> Option<Self> {
         (limit > 0 && exceeds(entries, limit * NEARLY_FULL_PERCENT / 100, reported))
             .then_some(Self::ConntrackNearlyFull { limit })

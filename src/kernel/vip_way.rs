@@ -1,29 +1,27 @@
-//! What a VIP group's routes and policy rules are in the kernel: one of these for each address that they concern. Pure.
+//! Expands a VIP group's routes and policy rules into kernel entries, one per address. No I/O.
 
 use crate::model::{VipGroup, VipRoute, VipRule};
 use std::{collections::BTreeSet, fmt, net::IpAddr};
 
-/// A route or a rule that comes and goes with an address.
+/// A route or rule that is added and removed with a VIP.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum VipWay {
     /// A route of the main table.
     Route {
-        /// On this interface, of which the route itself says nothing more.
+        /// The resolved interface. `route.interface` is `None`.
         interface: String,
-        /// The rest of it.
         route: VipRoute,
     },
     /// A policy rule.
     Rule {
-        /// The address.
+        /// The VIP.
         from: IpAddr,
-        /// See [`VipRule`].
         rule: VipRule,
     },
 }
 
 impl VipWay {
-    /// Those of a group, as far as its addresses are there.
+    /// The entries of a group for its addresses that are present.
     pub fn of(group: &VipGroup, is_there: impl Fn(IpAddr) -> bool) -> BTreeSet<Self> {
         let route = |route: &VipRoute| {
             let interface = route.interface.as_ref().unwrap_or(&group.interface).clone();
@@ -46,7 +44,7 @@ impl fmt::Display for VipWay {
             Self::Rule { from, rule: VipRule { to, table, priority } } => {
                 write!(f, "rule {priority} from {from}")?;
                 to.iter().try_for_each(|to| write!(f, " to {to}"))?;
-                write!(f, " by table {table}")
+                write!(f, " table {table}")
             }
         }
     }
@@ -58,7 +56,7 @@ mod tests {
     use crate::{model::VipRouting, rules::fixture::vip};
 
     #[test]
-    fn only_addresses_that_are_there_have_routes_and_rules() {
+    fn only_present_addresses_get_entries() {
         let [own, other, six]: [IpAddr; 3] = ["10.0.0.1", "10.0.0.2", "2001:db8::1"].map(|address| address.parse().unwrap());
         let route = |source| VipRoute {
             to: "10.2.0.0/16".parse().unwrap(),
@@ -74,9 +72,9 @@ mod tests {
         let said: Vec<String> = VipWay::of(&group, |address| address != other).iter().map(ToString::to_string).collect();
         let expected = [
             "route to 10.2.0.0/16 via 10.0.0.9 as 10.0.0.1 on eth0",
-            "rule 7 from 10.0.0.1 by table 100",
-            "rule 7 from 10.0.0.1 to 10.3.0.0/16 by table 100",
-            "rule 7 from 2001:db8::1 by table 100",
+            "rule 7 from 10.0.0.1 table 100",
+            "rule 7 from 10.0.0.1 to 10.3.0.0/16 table 100",
+            "rule 7 from 2001:db8::1 table 100",
         ];
         assert_eq!(said, expected);
         assert_eq!(VipWay::of(&group, |_| false), BTreeSet::new());

@@ -1,4 +1,4 @@
-//! When the fence needs a transaction, and when a renewal.
+//! Tests of when the fence needs a transaction or a renewal.
 
 use super::*;
 use std::net::Ipv4Addr;
@@ -63,7 +63,7 @@ fn a_shorter_lease_is_always_renewed() {
 }
 
 #[test]
-fn the_first_end_of_all_leases_counts() {
+fn earliest_lease_end_wins() {
     let mut openings = held();
     openings.open(OTHER, at(500), at(3000), Packets::Stop, at(200));
     assert_eq!((openings.change(), openings.lease_end()), (edit(Elements::default(), elements(&[OTHER], &[])), at(300)));

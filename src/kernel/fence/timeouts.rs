@@ -1,4 +1,4 @@
-//! The timeouts that a renewal packet can select. Pure.
+//! The timeouts that a renewal packet can select. No I/O.
 //!
 //! A rule that updates a set element has a constant timeout, so the fence has one rule for each
 //! step of a scale. A renewal selects the longest step that ends before the lease does.
@@ -10,8 +10,8 @@ use std::{iter::successors, time::Duration};
 pub const TICK: Duration = Duration::from_millis(10);
 /// The kernel accepts a renewal for this long after its ticket. Two ticks leave at least one.
 pub const TICKET_LIFETIME: Duration = Duration::from_millis(20);
-/// Packets pass for this long after the lease. Their senders have not heard of the successor yet,
-/// and IPVS forwards them to the same servers as the successor does.
+/// Packets pass for this long after the lease ends. Their senders still have the old ARP entry, and
+/// IPVS forwards them to the same servers as the new holder does.
 const LINGER: Duration = Duration::from_secs(1);
 /// From 80 ms on, a step is at most an eighth longer than the one before.
 const STEPS_PER_DOUBLING: u32 = 8;
@@ -71,8 +71,8 @@ impl Timeouts {
         scale.skip_while(move |step| *step < shortest).take_while(move |step| *step <= longest)
     }
 
-    /// The longest step that ends within `rest` even if the kernel applies it at the last moment
-    /// of its ticket. `rest` must be measured after the kernel has issued the ticket.
+    /// The longest step that ends within `remaining` even if the kernel applies it at the last
+    /// moment of its ticket. `remaining` must be measured after the kernel has issued the ticket.
     pub fn step_within(self, stops: Stops, rest: Duration) -> Option<Duration> {
         self.steps(stops).take_while(|step| *step + TICKET_LIFETIME <= rest).last()
     }

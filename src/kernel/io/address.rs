@@ -1,4 +1,4 @@
-//! Adds, removes and lists IP addresses of interfaces over rtnetlink, with a kernel lifetime where wanted.
+//! Adds, removes and lists interface addresses over rtnetlink, optionally with a kernel lifetime.
 
 use crate::{
     clock::{BootClock, BootInstant, Clock},
@@ -30,89 +30,90 @@ mod vrf;
 
 pub use error::AddressError;
 
-/// The agent's mark on an address (`IFA_PROTO`, since Linux 5.18; older kernels ignore it). A recent `ip address` shows it as `proto 0x4c`.
+/// The `IFA_PROTO` value that marks the agent's addresses, shown by a recent `ip address` as `proto
+/// 0x4c`. Kernels before 5.18 ignore it, so the guard also records its VIPs in a file.
 pub const MARK: u8 = 0x4c;
 /// The loopback interface, whose addresses belong to the real-server role.
 pub const LOOPBACK: &str = "lo";
 
-/// The kernel answers within microseconds. An answer that has not come within this time is lost (receive buffer overrun).
+/// The kernel responds within microseconds. After this long the response is considered lost to a
+/// receive buffer overrun.
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);
-/// A request waits in the system call that sends it while something else has the kernel's `rtnl_lock`, and the limit may pass meanwhile. Its answer is there as soon as
-/// that call returns, and is read within this time.
+/// Extra time to read a response after a timeout. The send call blocks while another process holds
+/// `rtnl_lock`, which can use up the timeout. The response is ready once the call returns.
 const READ_LIMIT: Duration = Duration::from_millis(20);
-/// An address can be on an interface once for each prefix length, so 33 times at most.
+/// An IPv4 address can be on an interface once per prefix length, so at most 33 times.
 const MOST_PREFIXES: usize = 33;
-/// The kernel's value for a lifetime without end.
+/// The kernel's value for an infinite lifetime.
 const FOREVER: u32 = u32::MAX;
 
-/// How long an address is to last, and until when the kernel may be asked to have it.
+/// The lifetime of a leased address, and the deadline for configuring it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ForLease {
-    /// Its lifetime.
     pub valid_lft: Duration,
-    /// The end of the lease: after it no request is made. An answer that is lost is not waited for longer, and the request not made again.
+    /// The end of the lease. No request is sent, retried or awaited after it.
     pub until: BootInstant,
 }
 
-/// An address that is on an interface.
+/// An address on an interface.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct InstalledAddress {
-    /// The interface's name.
     pub interface: String,
-    /// The interface's index.
+    /// The interface index.
     pub index: u32,
-    /// The address.
     pub address: IpAddr,
-    /// Length of its prefix in bits.
+    /// Prefix length in bits.
     pub prefix: u8,
-    /// The mark of the program that put it there; [`MARK`] is the agent's. `None`: no mark, or the kernel is older than 5.18.
+    /// The mark of the program that added it, such as [`MARK`]. `None` if unmarked or before Linux
+    /// 5.18.
     pub proto: Option<u8>,
-    /// The rest of its lifetime in seconds; `None`: without end.
+    /// Remaining lifetime in seconds, or `None` if infinite.
     pub valid_lft: Option<u32>,
 }
 
 impl InstalledAddress {
-    /// Whether it stands for itself alone, and for no network.
+    /// Returns true for a /32 or /128.
     pub fn is_host(&self) -> bool {
         self.prefix == host_prefix(&self.address)
     }
 
-    /// Whether another address is in its network.
+    /// Returns true if `other` is in this address's subnet.
     pub fn is_in_network(&self, other: IpAddr) -> bool {
         is_one_network(self.address, other, self.prefix)
     }
 }
 
-/// The addresses of this machine (of this network namespace). Clones share one netlink socket.
+/// Access to the addresses of this network namespace. Clones share one netlink socket.
 #[derive(Clone, Debug)]
 pub struct Addresses {
     handle: Arc<Mutex<Handle>>,
 }
 
 impl Addresses {
-    /// Opens a netlink socket. A task on the current runtime serves it.
+    /// Opens a netlink socket, driven by a task on the current runtime.
     pub fn open() -> Result<Self, AddressError> {
         let handle = connect().map_err(AddressError::Open)?;
         Ok(Self { handle: Arc::new(Mutex::new(handle)) })
     }
 
-    /// Puts `address` on `interface` as a host address (/32, /128), or refreshes it there. After `valid_lft`, rounded up to a second, the kernel
-    /// removes it by itself (up to a quarter of a second late); `None`: it stays.
+    /// Adds or refreshes `address` on `interface` as a host address (/32 or /128). The kernel
+    /// removes it after `valid_lft`, rounded up to a second and up to 250 ms late. `None` means
+    /// never.
     ///
-    /// A host address is a subnet of its own, so neither it nor the interface's other addresses depend on each other.
+    /// A host address is its own subnet, so it is independent of the interface's other addresses.
     pub async fn install(&self, interface: &str, address: IpAddr, valid_lft: Option<Duration>) -> Result<(), AddressError> {
         self.put((interface, interface_index(interface)?), address, valid_lft, None, NLM_F_REPLACE).await
     }
 
-    /// The same for a lease.
+    /// Like `install`, but bounded by a lease.
     pub async fn install_for(&self, interface: &str, address: IpAddr, lease: ForLease) -> Result<(), AddressError> {
         self.put((interface, interface_index(interface)?), address, Some(lease.valid_lft), Some(lease.until), NLM_F_REPLACE).await
     }
 
-    /// Refreshes an address for a lease, or puts it on if it is not there. Returns whether it was there.
+    /// Refreshes a leased address, adding it if it is missing. Returns true if it was present.
     pub async fn refresh_for(&self, interface: &str, address: IpAddr, lease: ForLease) -> Result<bool, AddressError> {
-        // The kernel adds an address that is not there whatever the flags say. Only `NLM_F_EXCL` tells both cases apart (`inet_rtm_newaddr` in
-        // net/ipv4/devinet.c).
+        // The kernel adds a missing address regardless of the flags. Only `NLM_F_EXCL`
+        // distinguishes the two cases (`inet_rtm_newaddr` in net/ipv4/devinet.c).
         let on = (interface, interface_index(interface)?);
         let put = |flag| self.put(on, address, Some(lease.valid_lft), Some(lease.until), flag);
         match put(NLM_F_EXCL).await {
@@ -136,25 +137,27 @@ impl Addresses {
         let lifetime = valid_lft.map_or(FOREVER, whole_seconds);
         let mut cache = CacheInfo::default();
         cache.ifa_valid = lifetime;
-        // This machine must not speak to its servers as the VIP: they have it, too. Of addresses of IPv4 the first one speaks, of IPv6 the one that fits best,
-        // unless it is deprecated (RFC 6724 §5, rule 3).
+        // The VIP must not be chosen as a source address, because the real servers have it too.
+        // IPv4 uses the first address. IPv6 uses the best match unless it is deprecated (RFC 6724
+        // §5, rule 3).
         cache.ifa_preferred = if address.is_ipv6() { 0 } else { lifetime };
         message.attributes.push(AddressAttribute::Address(address));
         message.attributes.push(AddressAttribute::CacheInfo(cache));
         message.attributes.push(AddressAttribute::Protocol(AddressProtocol::Other(MARK)));
         if address.is_ipv6() {
-            // The lease ensures that there is no duplicate, and looking for one takes a second.
+            // The lease rules out duplicates, and duplicate address detection takes a second.
             message.attributes.push(AddressAttribute::Flags(AddressFlags::Nodad));
         }
         let request = RouteNetlinkMessage::NewAddress(message);
         let done = self.request_until(request, NLM_F_CREATE | flag, until).await.map(|_| ());
-        let what = || format!("put {address} on {interface}");
+        let what = || format!("add {address} to {interface}");
         done.map_err(|source| AddressError::Kernel { what: what(), interface: interface.to_owned(), source })
     }
 
-    /// Removes `address` from `interface`. It is no error if the address or the interface is not there.
+    /// Removes `address` from `interface`. Succeeds if either is already gone.
     ///
-    /// An IPv4 address is removed with every prefix length: a VIP that another tool left there as a /24 would still answer.
+    /// An IPv4 address is removed for every prefix length: a VIP that another tool left as a /24
+    /// would still respond.
     pub async fn remove(&self, interface: &str, address: IpAddr) -> Result<(), AddressError> {
         let index = match interface_index(interface) {
             Ok(index) => index,
@@ -170,7 +173,7 @@ impl Addresses {
                 Ok(_) => (),
                 Err(gone) if matches!(gone.raw_os_error(), Some(libc::EADDRNOTAVAIL | libc::ENODEV)) => return Ok(()),
                 Err(source) => {
-                    let what = format!("take {address} off {interface}");
+                    let what = format!("remove {address} from {interface}");
                     return Err(AddressError::Kernel { what, interface: interface.to_owned(), source });
                 }
             }
@@ -178,7 +181,7 @@ impl Addresses {
         Ok(())
     }
 
-    /// Every address of every interface.
+    /// Lists the addresses of all interfaces.
     pub async fn list(&self) -> Result<Vec<InstalledAddress>, AddressError> {
         let socket = any_socket().map_err(AddressError::List)?;
         let dump = RouteNetlinkMessage::GetAddress(AddressMessage::default());
@@ -200,27 +203,28 @@ impl Addresses {
         Ok(ours)
     }
 
-    /// Sends one request and returns the messages that the kernel sent before the acknowledgement.
+    /// Sends one request and returns the messages that precede the acknowledgement.
     ///
-    /// If the socket is lost, it opens another and sends the request once more: a guard must be able to remove addresses whatever happened before.
+    /// If the socket is broken, reopens it and retries once: the guard must always be able to
+    /// remove addresses.
     pub(super) async fn request(&self, request: RouteNetlinkMessage, flags: u16) -> io::Result<Vec<RouteNetlinkMessage>> {
         self.request_until(request, flags, None).await
     }
 
-    /// As [`Addresses::request`], but after `until` nothing is asked of the kernel any more.
+    /// Like [`Addresses::request`], but sends nothing after `until`.
     async fn request_until(
         &self,
         request: RouteNetlinkMessage,
         flags: u16,
         until: Option<BootInstant>,
     ) -> io::Result<Vec<RouteNetlinkMessage>> {
-        let handle = self.handle.lock().expect("no holder of this lock panics").clone();
+        let handle = self.handle.lock().expect("lock is not poisoned").clone();
         match exchange(handle, request.clone(), flags, answer_limit(until)?).await {
             Err(lost) if matches!(lost.kind(), io::ErrorKind::ConnectionAborted | io::ErrorKind::TimedOut) => {
                 let limit = answer_limit(until)?;
-                tracing::warn!(error = %lost, "netlink socket is lost, opening another");
+                tracing::warn!(error = %lost, "netlink socket failed, reopening it");
                 let handle = connect()?;
-                *self.handle.lock().expect("no holder of this lock panics") = handle.clone();
+                *self.handle.lock().expect("lock is not poisoned") = handle.clone();
                 exchange(handle, request, flags, limit).await
             }
             result => result,
@@ -228,23 +232,20 @@ impl Addresses {
     }
 }
 
-/// A new netlink socket, served by a task of its own that ends with the last handle.
+/// Opens a netlink socket. Its task ends when the last handle is dropped.
 fn connect() -> io::Result<Handle> {
     let (mut connection, handle, _) = rtnetlink::new_connection()?;
-    // Without these, a request that was done and a connection that broke would look the same.
+    // Without these, a completed request would look like a broken connection.
     connection.set_forward_ack(true);
     connection.set_forward_done(true);
     tokio::spawn(connection);
     Ok(handle)
 }
 
-/// For how long an answer is waited for.
-///
-/// # Errors
-/// The lease is over: nothing may be asked.
+/// Returns the response timeout, or an error if the lease has expired.
 fn answer_limit(until: Option<BootInstant>) -> io::Result<Duration> {
     let left = until.map_or(ANSWER_LIMIT, |until| (until - BootClock.now()).min(ANSWER_LIMIT));
-    if left.is_zero() { Err(io::Error::new(io::ErrorKind::Interrupted, "the lease is over")) } else { Ok(left) }
+    if left.is_zero() { Err(io::Error::new(io::ErrorKind::Interrupted, "the lease has expired")) } else { Ok(left) }
 }
 
 async fn exchange(
@@ -255,7 +256,7 @@ async fn exchange(
 ) -> io::Result<Vec<RouteNetlinkMessage>> {
     let mut message = NetlinkMessage::from(request);
     message.header.flags = NLM_F_REQUEST | NLM_F_ACK | flags;
-    // This fails only if the task that serves the socket has ended.
+    // Fails only if the socket's task has ended.
     let mut answers = handle.request(message).map_err(|_| io::Error::from(io::ErrorKind::ConnectionAborted))?;
     let mut found = Vec::new();
     loop {
@@ -276,8 +277,8 @@ async fn exchange(
     }
 }
 
-/// A message about `address` as a host address, with `IFA_LOCAL` alone: without `IFA_ADDRESS` the kernel deletes an IPv4 address whatever
-/// its prefix (`inet_rtm_deladdr` in net/ipv4/devinet.c).
+/// Builds a host address message with only `IFA_LOCAL`. Without `IFA_ADDRESS` the kernel deletes an
+/// IPv4 address regardless of its prefix (`inet_rtm_deladdr` in net/ipv4/devinet.c).
 fn host_address(index: u32, address: IpAddr) -> AddressMessage {
     let mut message = AddressMessage::default();
     message.header.index = index;
@@ -287,12 +288,12 @@ fn host_address(index: u32, address: IpAddr) -> AddressMessage {
     message
 }
 
-/// The kernel lifetime of an address that is to be there for `valid_lft`, counted from the time when it was put on.
+/// The lifetime that the kernel actually applies for `valid_lft`.
 pub fn lifetime(valid_lft: Duration) -> Duration {
     Duration::from_secs(whole_seconds(valid_lft).into())
 }
 
-/// `lifetime` rounded up to seconds, never 0 (which the kernel refuses) and never [`FOREVER`].
+/// Rounds `lifetime` up to seconds, avoiding 0 (which the kernel rejects) and [`FOREVER`].
 fn whole_seconds(lifetime: Duration) -> u32 {
     let seconds = lifetime.as_secs() + u64::from(lifetime.subsec_nanos() > 0);
     u32::try_from(seconds).unwrap_or(u32::MAX).clamp(1, FOREVER - 1)
@@ -312,17 +313,16 @@ pub(super) fn installed(socket: &UnixDatagram, message: &AddressMessage) -> Opti
         }
     }
     let index = message.header.index;
-    // An interface that was removed meanwhile has no addresses any more.
+    // Skip the address if its interface has just been removed.
     let interface = rustix::net::netdevice::index_to_name(socket, index).ok()?;
     Some(InstalledAddress { interface, index, address: address?, prefix: message.header.prefix_len, proto, valid_lft })
 }
 
-/// Whether this machine has `address`, so that it can be listened on: an address that is not there, or not yet, cannot be bound.
+/// Returns true if `address` is configured on this host and can be bound.
 pub fn is_here(address: IpAddr) -> bool {
     !UdpSocket::bind((address, 0)).is_err_and(|error| error.kind() == io::ErrorKind::AddrNotAvailable)
 }
 
-/// The index of an interface of this network namespace.
 pub fn interface_index(interface: &str) -> Result<u32, AddressError> {
     let index = any_socket().and_then(|socket| Ok(rustix::net::netdevice::name_to_index(&socket, interface)?));
     index.map_err(|source| match source.raw_os_error() {
@@ -331,7 +331,7 @@ pub fn interface_index(interface: &str) -> Result<u32, AddressError> {
     })
 }
 
-/// Interface names are asked for by an ioctl on any socket.
+/// A socket for the ioctls that map interface names and indexes. Any kind works.
 pub(super) fn any_socket() -> io::Result<UnixDatagram> {
     UnixDatagram::unbound()
 }
@@ -341,14 +341,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lifetime_is_rounded_up_and_never_nothing_or_for_good() {
+    fn lifetime_rounds_up_and_avoids_zero_and_forever() {
         let seconds = |millis| whole_seconds(Duration::from_millis(millis));
         assert_eq!([0, 1, 294, 1000, 1001, 2000].map(seconds), [1, 1, 1, 1, 2, 2]);
         assert_eq!(whole_seconds(Duration::from_secs(1 << 40)), FOREVER - 1);
     }
 
     #[tokio::test]
-    async fn an_interface_that_is_not_there_is_named_when_installing_and_is_well_when_removing() {
+    async fn missing_interface_fails_install_but_not_remove() {
         let addresses = Addresses::open().unwrap();
         let vip = IpAddr::from([192, 0, 2, 10]);
         let refused = addresses.install("no-such-if", vip, None).await.unwrap_err();
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_is_here_when_it_can_be_listened_on() {
+    fn address_is_local_if_it_can_be_bound() {
         assert!(is_here(IpAddr::from([127, 0, 0, 1])));
         assert!(!is_here(IpAddr::from([192, 0, 2, 10])));
     }

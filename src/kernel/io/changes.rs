@@ -1,4 +1,4 @@
-//! Hears of every change of interfaces and addresses in this network namespace (rtnetlink(7), multicast groups), and lists them all.
+//! Lists interfaces and addresses, and subscribes to their changes over rtnetlink multicast.
 
 use super::ipvs::frame::frames;
 use crate::kernel::DataPlaneError;
@@ -13,114 +13,109 @@ mod wire;
 const GROUPS: [u32; 3] = [1, 5, 9];
 /// The kernel sends up to 32 KiB at once.
 const DATAGRAM_BYTES: usize = 64 * 1024;
-/// An address or interface takes about 1 KiB of it. What does not fit is listed anew.
+/// An address or interface event takes about 1 KiB. An overflow forces a new listing.
 const RECEIVE_BUFFER_BYTES: usize = 1 << 20;
-/// So many are taken in one go: a machine that starts a thousand containers must not keep the reader from its other work.
+/// Datagrams read per call, so that a host starting a thousand containers cannot starve the caller.
 const AT_ONCE: usize = 64;
-/// A machine with more has other troubles: 32 KiB each, so about a hundred thousand interfaces or addresses.
+/// Datagrams per listing. At 32 KiB each, this allows about 100,000 interfaces or addresses.
 const MOST_LISTED: usize = 4096;
-/// A list that changes while it is read is read again so often.
+/// Attempts at a listing that keeps changing while it is read.
 const LIST_TRIES: usize = 5;
 
 /// Whether an interface can carry traffic.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LinkState {
-    /// It can.
     Up,
-    /// Somebody has set it down.
+    /// Administratively down.
     SetDown,
-    /// No cable, or nobody at its other end.
+    /// No cable, or no link partner.
     NoCarrier,
-    /// It has a carrier and is not in operation, for example not yet authorised (RFC 2863).
+    /// Has a carrier but is not operational, for example not yet authorised (RFC 2863).
     NotOperational,
 }
 
-/// One thing that the kernel says of interfaces and addresses.
+/// An interface or address event.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Change {
-    /// An interface is there, or is another than before.
+    /// An interface was added or changed.
     Link {
-        /// Its index.
         index: u32,
-        /// Its name.
         name: String,
         /// Alternative names (`ip link property`), which the kernel accepts like names.
         other_names: BTreeSet<String>,
-        /// Whether it can carry traffic.
         state: LinkState,
-        /// Whether neighbours are asked for and answered by it, as they are not by dummy interfaces and tunnels.
+        /// False for interfaces without neighbour resolution, such as dummies and tunnels.
         has_arp: bool,
     },
-    /// An interface is not there any more.
+    /// An interface was removed.
     LinkGone {
-        /// Its index.
         index: u32,
     },
-    /// An address has come, is another than before, or has gone.
+    /// An address was added, changed or removed.
     Address {
-        /// The interface's index.
+        /// The interface index.
         index: u32,
-        /// Which.
         address: IpAddr,
-        /// Length of its prefix in bits.
+        /// Prefix length in bits.
         prefix: u8,
-        /// It has gone.
         gone: bool,
     },
 }
 
-/// What was taken from the socket.
+/// The result of draining the socket.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Taken {
-    /// All that there was.
+    /// All pending events.
     All(Vec<Change>),
-    /// A part; [`Changes::readable`] is ready at once.
+    /// Some of the pending events. [`LinkEvents::readable`] returns immediately.
     Part(Vec<Change>),
-    /// Something was lost or not understood: list anew.
+    /// Events were lost or could not be parsed. The caller must list again.
     Lost,
 }
 
-/// The socket that hears of changes.
+/// A subscription to interface and address events.
 #[derive(Debug)]
 pub struct Changes {
     socket: AsyncFd<Socket>,
     buffer: Vec<u8>,
-    /// The last taking left something.
+    /// The last read left events in the socket.
     rest: bool,
 }
 
 impl Changes {
-    /// Opens it on the current runtime, in the network namespace of the calling thread.
+    /// Subscribes in the calling thread's network namespace, on the current runtime.
     pub fn open() -> io::Result<Self> {
         let mut socket = Socket::new(NETLINK_ROUTE)?;
         socket.bind_auto()?;
         for group in GROUPS {
             socket.add_membership(group)?;
         }
-        // Beyond rmem_max only with CAP_NET_ADMIN; without, what does not fit is listed anew.
+        // Exceeding rmem_max needs CAP_NET_ADMIN. Without it an overflow forces a new listing.
         rustix::net::sockopt::set_socket_recv_buffer_size_force(&socket, RECEIVE_BUFFER_BYTES).ok();
         // SAFETY: a `Socket` keeps its descriptor open, and the same, for as long as it lives.
         let socket = unsafe { AsyncFd::register_with_interest(socket, Interest::READABLE) }?;
         Ok(Self { socket, buffer: Vec::with_capacity(DATAGRAM_BYTES), rest: false })
     }
 
-    /// Waits until there is something to take. Cancel-safe. Whoever was woken takes, since it is not ready again before more comes.
+    /// Waits for events. Cancel-safe. The caller must then drain the socket: readiness is not
+    /// signalled again until more events arrive.
     pub async fn readable(&self) -> io::Result<()> {
         if !self.rest {
-            // Before the taking: what comes after the last look makes it ready anew.
+            // Clear before draining, so that an event after the last read signals readiness again.
             self.socket.readable().await?.clear_ready();
         }
         Ok(())
     }
 
-    /// Whether the last taking left something.
+    /// Returns true if the last read left events in the socket.
     pub fn has_rest(&self) -> bool {
         self.rest
     }
 
-    /// Takes what there is, without waiting.
+    /// Reads pending events without blocking.
     ///
-    /// The kernel tells of a change before it acknowledges the request that made it, so the reader's own changes are among it.
+    /// The kernel sends an event before it acknowledges the request that caused it, so the caller's
+    /// own changes are included.
     pub fn take(&mut self) -> Taken {
         self.rest = false;
         let mut changes = Vec::new();
@@ -141,11 +136,8 @@ impl Changes {
     }
 }
 
-/// Every interface and every address, interfaces first. May wait for the kernel's `rtnl_lock`. Changes that [`Changes`] hears of meanwhile are to be taken
-/// afterwards.
-///
-/// # Errors
-/// The kernel's.
+/// Lists all interfaces, then all addresses. May block on the kernel's `rtnl_lock`. Apply the
+/// events that [`LinkEvents`] received meanwhile on top of the result.
 pub fn list() -> Result<Vec<Change>, DataPlaneError> {
     let mut buffer = Vec::with_capacity(DATAGRAM_BYTES);
     for _ in 0..LIST_TRIES {
@@ -156,12 +148,13 @@ pub fn list() -> Result<Vec<Change>, DataPlaneError> {
     Err(DataPlaneError::Malformed("interfaces and addresses change faster than they can be listed"))
 }
 
-/// `None`: it has changed meanwhile.
+/// Returns `None` if the list changed during the dump.
 fn list_once(buffer: &mut Vec<u8>) -> Result<Option<Vec<Change>>, DataPlaneError> {
     let failed = |source| DataPlaneError::Netlink { doing: "list interfaces and addresses", source };
     let mut changes = Vec::new();
     for kind in [wire::RTM_GETLINK, wire::RTM_GETADDR] {
-        // A socket for each list, so that no answer is another's. The kernel writes each part of it while that is read, so that nothing waits.
+        // One socket per dump, so responses cannot mix. The kernel produces each part during the
+        // read call, so reads never block.
         let mut socket = Socket::new(NETLINK_ROUTE).map_err(failed)?;
         socket.bind_auto().map_err(failed)?;
         socket.send_to(&wire::list(kind), &SocketAddr::new(0, 0), 0).map_err(failed)?;
@@ -211,7 +204,7 @@ fn read(datagram: &[u8], into: &mut Vec<Change>) -> Result<Option<End>, DataPlan
         }
         into.extend(wire::change(&frame)?);
     }
-    // A part that was interrupted spoils the whole.
+    // One interrupted part invalidates the whole dump.
     Ok(interrupted.then_some(End::Interrupted))
 }
 
@@ -221,7 +214,7 @@ mod tests {
     use std::net::Ipv4Addr;
 
     #[tokio::test]
-    async fn loopback_and_its_address_are_listed_interfaces_first() {
+    async fn lists_loopback_before_its_address() {
         let listed = list().unwrap();
         let lo = |change: &Change| matches!(change, Change::Link { index: 1, name, .. } if name == "lo");
         let home = Change::Address { index: 1, address: Ipv4Addr::LOCALHOST.into(), prefix: 8, gone: false };
@@ -230,10 +223,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nobody_is_woken_without_something_to_take() {
+    async fn readable_waits_for_an_event() {
         let mut changes = Changes::open().unwrap();
         assert!(matches!(changes.take(), Taken::All(_)));
-        // Something else on this machine may change an interface just now.
+        // Another process may be changing an interface right now.
         while tokio::time::timeout(std::time::Duration::from_millis(20), changes.readable()).await.is_ok() {
             assert!(matches!(changes.take(), Taken::All(_) | Taken::Part(_)));
         }

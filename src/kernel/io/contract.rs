@@ -1,4 +1,4 @@
-//! What every [`DataPlane`] promises, run over the fake here and over a real kernel by `tests.rs`.
+//! Contract tests for [`DataPlane`], run against both the fake and a real kernel.
 
 use crate::{
     kernel::{
@@ -13,7 +13,7 @@ use std::net::IpAddr;
 /// Runs the whole suite on an empty kernel, and leaves it empty.
 pub async fn holds<P: DataPlane>(plane: &mut P) {
     let empty = KernelState { settings: look(plane).await.settings, ..KernelState::default() };
-    assert_eq!(look(plane).await, empty, "the suite wants an empty kernel");
+    assert_eq!(look(plane).await, empty, "the suite needs an empty kernel");
     what_is_added_is_seen(plane).await;
     what_was_done_is_remembered(plane).await;
     what_was_refused_is_remembered_as_missing(plane).await;
@@ -52,18 +52,18 @@ pub async fn look<P: DataPlane>(plane: &mut P) -> KernelState {
     plane.observe(IpvsUse::Required).await.unwrap()
 }
 
-/// Carries out steps that must not fail.
+/// Executes steps that must succeed.
 pub async fn done<P: DataPlane>(plane: &mut P, steps: &[Step]) {
     let failures = plane.execute(steps).await;
     assert!(failures.is_empty(), "{} of {} steps failed, first: {}", failures.len(), steps.len(), failures[0]);
-    // Reconciling does this after every change. Until then a quick look reports pending work.
-    plane.settle_hashing(&Default::default()).await.expect("no service has a hash scheduler to settle");
+    // The reconciler does this after every change. Until then a drift check reports pending work.
+    plane.settle_hashing(&Default::default()).await.expect("no service has a hash scheduler");
 }
 
 fn errno(failure: &StepFailure) -> i32 {
     match &failure.error {
         StepError::Refused { errno, .. } => *errno,
-        other => panic!("{failure} is no refusal by the kernel: {other:?}"),
+        other => panic!("{failure} is not a kernel rejection: {other:?}"),
     }
 }
 
@@ -123,7 +123,7 @@ async fn what_was_refused_is_remembered_as_missing<P: DataPlane>(plane: &mut P) 
     assert_eq!(failures.iter().map(errno).collect::<Vec<_>>(), [libc::ENOENT, libc::ENOENT, libc::ESRCH]);
     let recalled = plane.recall(IpvsUse::Required).await.unwrap();
     assert_eq!(recalled, look(plane).await);
-    assert!(!failures.iter().any(|failure| failure.casts_doubt_on(&recalled.services)), "that would have them read anew");
+    assert!(!failures.iter().any(|failure| failure.casts_doubt_on(&recalled.services)), "these failures must not invalidate the cache");
     done(plane, &[Step::Ipvs(IpvsStep::EditDest(service(80), dest(21), before))]).await;
 }
 
@@ -170,7 +170,7 @@ async fn refusals_are_reported_one_by_one_and_stop_nothing<P: DataPlane>(plane: 
     let failures = plane.execute(&steps).await;
     let seen: Vec<(Step, i32)> = failures.iter().map(|failure| (failure.step.clone(), errno(failure))).collect();
     assert_eq!(seen, wrong);
-    // Two are there already, and two destinations are not there.
+    // Two entries already exist, and two destinations are missing.
     assert_eq!(failures.iter().filter(|failure| failure.casts_doubt_on(&before.services)).count(), 4);
 
     let mut after = look(plane).await;
@@ -269,12 +269,12 @@ async fn settings_come_and_go<P: DataPlane>(plane: &mut P) {
 }
 
 #[tokio::test]
-async fn the_fake_keeps_the_contract() {
+async fn fake_passes_the_contract() {
     holds(&mut FakeDataPlane::default()).await;
 }
 
 #[tokio::test]
-async fn a_step_is_not_tried_when_the_one_it_rests_on_failed() {
+async fn step_is_skipped_when_its_prerequisite_failed() {
     let mut fake = FakeDataPlane::default();
     let silence = ARP_SILENCE[0].name.to_string();
     let (set, remove) =

@@ -1,4 +1,4 @@
-//! This machine's addresses and routes of IPv6, as the kernel lists them in proc_pid_net(5).
+//! Reads IPv6 addresses and routes from /proc (proc_pid_net(5)).
 
 use crate::model::IpPrefix;
 use std::{
@@ -10,27 +10,27 @@ use std::{
 
 const ADDRESSES: &str = "/proc/self/net/if_inet6";
 const ROUTES: &str = "/proc/self/net/ipv6_route";
-/// As much of them as is read: some seven thousand routes, of which a router may have more.
+/// Read limit: about 7,000 routes. A router may have more.
 const MOST_BYTES: u64 = 1 << 20;
-/// `IFA_F_TENTATIVE` and `IFA_F_DADFAILED` (linux/if_addr.h): the address is not this machine's yet, or not at all.
+/// `IFA_F_TENTATIVE | IFA_F_DADFAILED` (linux/if_addr.h): duplicate address detection is pending or
+/// has failed.
 const UNSURE: u8 = 0x40 | 0x08;
 /// `RTF_GATEWAY` (linux/route.h).
 const BY_GATEWAY: u32 = 0x2;
 
-/// A route.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Ipv6Route {
-    /// Where packets leave.
+    /// The outgoing interface.
     pub interface: String,
-    /// Where it leads to.
+    /// The destination prefix.
     pub to: IpPrefix,
-    /// The next hop; `None`: the network is on the interface itself.
+    /// The next hop, or `None` for a directly connected network.
     pub gateway: Option<Ipv6Addr>,
 }
 
 impl Ipv6Route {
-    /// Whether it is what an interface's address, or a router's advertisement, says of a network there. Each interface has a link-local one, and one of all
-    /// multicast addresses.
+    /// Returns true for an on-link prefix that comes from an address or a router advertisement. The
+    /// link-local and multicast routes, which every interface has, do not count.
     pub fn is_of_lan(&self) -> bool {
         let IpAddr::V6(first) = self.to.address else { return false };
         let is_everywhere = first.is_unicast_link_local() || first.is_multicast();
@@ -38,18 +38,13 @@ impl Ipv6Route {
     }
 }
 
-/// The routes of all tables; none where the kernel has no IPv6.
-///
-/// # Errors
-/// The list cannot be read.
+/// The routes of all tables. Empty if the kernel has no IPv6.
 pub fn ipv6_routes() -> io::Result<Vec<Ipv6Route>> {
     Ok(read(ROUTES)?.lines().filter_map(route).collect())
 }
 
-/// The addresses of an interface by which this machine itself can be answered. VIPs are none: they are host addresses.
-///
-/// # Errors
-/// The list cannot be read.
+/// The addresses of an interface that can serve as a source address. Excludes host addresses, and
+/// therefore VIPs.
 pub fn own_ipv6_addresses(interface: &str) -> io::Result<BTreeSet<Ipv6Addr>> {
     Ok(read(ADDRESSES)?.lines().filter_map(|line| own_address(line, interface)).collect())
 }
@@ -61,12 +56,12 @@ fn read(list: &str) -> io::Result<String> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
         Err(error) => return Err(error),
     };
-    // The last line may have been cut.
+    // The last line may be truncated.
     text.truncate(text.rfind('\n').unwrap_or(0));
     Ok(text)
 }
 
-/// As `ipv6_route_native_seq_show` in net/ipv6/ip6_fib.c writes it.
+/// Parses the format of `ipv6_route_native_seq_show` in net/ipv6/ip6_fib.c.
 fn route(line: &str) -> Option<Ipv6Route> {
     let words: Vec<&str> = line.split_ascii_whitespace().collect();
     let [to, length, _source, _its_length, gateway, _metric, _users, _uses, flags, interface] = words[..] else { return None };
@@ -76,7 +71,7 @@ fn route(line: &str) -> Option<Ipv6Route> {
     Some(Ipv6Route { interface: interface.to_owned(), to, gateway })
 }
 
-/// As `if6_seq_show` in net/ipv6/addrconf.c writes it.
+/// Parses the format of `if6_seq_show` in net/ipv6/addrconf.c.
 fn own_address(line: &str, interface: &str) -> Option<Ipv6Addr> {
     let words: Vec<&str> = line.split_ascii_whitespace().collect();
     let [own, _index, length, _scope, flags, name] = words[..] else { return None };
@@ -96,7 +91,7 @@ mod tests {
     const NONE: &str = "00000000000000000000000000000000";
 
     #[test]
-    fn a_network_without_a_gateway_is_one_of_the_lan_unless_every_interface_has_it() {
+    fn on_link_excludes_gateway_link_local_and_multicast_routes() {
         let read = |to: &str, length: &str, gateway: &str, flags: &str| {
             let line = format!("{to} {length} {NONE} 00 {gateway} 00000100 00000001 00000000 {flags}     eth0");
             let route = route(&line).unwrap();
@@ -115,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn an_own_address_has_a_network_and_is_nobody_elses() {
+    fn own_address_excludes_host_and_tentative_addresses() {
         let read = |length: &str, flags: &str, name: &str| {
             own_address(&format!("fe8000000000000000000afffe00000b 02 {length} 20 {flags}     {name}"), "eth0")
         };
@@ -124,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn this_machines_lists_are_read() {
+    fn reads_local_proc_files() {
         assert!(ipv6_routes().unwrap().iter().all(|route| !route.interface.is_empty()));
         assert_eq!(own_ipv6_addresses("no-such-if").unwrap(), BTreeSet::new());
     }

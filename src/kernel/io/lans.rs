@@ -1,4 +1,4 @@
-//! The interfaces of this machine as their neighbours see them: Ethernet addresses, and the networks whose addresses are looked for there.
+//! The MAC address and directly connected networks of each interface.
 
 use super::ipv6_tables::{Ipv6Route, ipv6_routes};
 use crate::model::{IpPrefix, Lan, Mac};
@@ -10,8 +10,9 @@ use std::{
     ptr,
 };
 
-/// All that have an Ethernet address, by name. A host address (/32), as each VIP is one, counts as no network. Of IPv6 routes tell: where addresses come by DHCPv6,
-/// they are host addresses, and routers say which network it is.
+/// All interfaces with a MAC address, by name. Host addresses (/32), including VIPs, do not count
+/// as networks. IPv6 networks come from routes, because DHCPv6 assigns host addresses and routers
+/// advertise the prefix.
 pub fn lans() -> io::Result<BTreeMap<String, Lan>> {
     let (mut lans, mut networks) = (BTreeMap::new(), BTreeMap::<String, BTreeSet<IpPrefix>>::new());
     each_address(|interface, address| match address {
@@ -34,13 +35,14 @@ pub fn lans() -> io::Result<BTreeMap<String, Lan>> {
     Ok(lans)
 }
 
-/// Whether frames go out of an interface: it is set up, and has a carrier.
+/// Returns true if the interface is up and has a carrier.
 pub fn has_carrier(interface: &str) -> bool {
     fs::read_to_string(format!("/sys/class/net/{interface}/carrier")).is_ok_and(|carrier| carrier.trim_end() == "1")
 }
 
-/// The interfaces below a bond, which may answer by ARP with an Ethernet address of their own (`balance-alb` in Documentation/networking/bonding.rst). The bond
-/// may itself be below `interface`, as where that is one of a VLAN.
+/// The member interfaces of a bond, which may send ARP replies with their own MAC addresses
+/// (`balance-alb` in Documentation/networking/bonding.rst). `interface` is the bond itself or sits
+/// on it, like a VLAN.
 pub fn below_bond(interface: &str) -> Vec<String> {
     let listed = fs::read_dir(format!("/sys/class/net/{interface}")).into_iter().flatten();
     let lower = listed.filter_map(|entry| Some(entry.ok()?.file_name().to_str()?.strip_prefix("lower_")?.to_owned()));
@@ -64,14 +66,14 @@ fn each_address(mut take: impl FnMut(&str, Address)) -> io::Result<()> {
     while !next.is_null() {
         // SAFETY: getifaddrs(3) has made a list that ends with a null pointer, and it is freed only below.
         let entry = unsafe { &*next };
-        // SAFETY: each entry has a name that ends with a null byte, and lives until the list is freed.
+        // SAFETY: each entry has a NUL-terminated name that lives until the list is freed.
         let name = unsafe { CStr::from_ptr(entry.ifa_name) };
         if let (Ok(name), Some(address)) = (name.to_str(), address_of(entry)) {
             take(name, address);
         }
         next = entry.ifa_next;
     }
-    // SAFETY: the list is of getifaddrs(3), and nothing of it is used any more.
+    // SAFETY: the list came from getifaddrs(3), and no reference into it remains.
     unsafe { libc::freeifaddrs(list) };
     Ok(())
 }
@@ -79,14 +81,14 @@ fn each_address(mut take: impl FnMut(&str, Address)) -> io::Result<()> {
 fn address_of(entry: &libc::ifaddrs) -> Option<Address> {
     match family(entry.ifa_addr)? {
         libc::AF_PACKET => {
-            // SAFETY: an address of AF_PACKET is a `sockaddr_ll`, which may lie at any place.
+            // SAFETY: an AF_PACKET address is a `sockaddr_ll`, possibly unaligned.
             let link = unsafe { ptr::read_unaligned(entry.ifa_addr.cast::<libc::sockaddr_ll>()) };
             let mac = *link.sll_addr.first_chunk::<6>()?;
             (link.sll_halen == 6).then_some(Address::Ethernet(Mac(mac)))
         }
         libc::AF_INET => {
             family(entry.ifa_netmask)?;
-            // SAFETY: an address of AF_INET and its mask are `sockaddr_in`s, which may lie at any place.
+            // SAFETY: an AF_INET address and its mask are `sockaddr_in`s, possibly unaligned.
             let [address, mask] = [entry.ifa_addr, entry.ifa_netmask]
                 .map(|of| u32::from_be(unsafe { ptr::read_unaligned(of.cast::<libc::sockaddr_in>()) }.sin_addr.s_addr));
             Some(Address::Ipv4(Ipv4Addr::from_bits(address), u8::try_from(mask.leading_ones()).ok()?))
@@ -96,7 +98,7 @@ fn address_of(entry: &libc::ifaddrs) -> Option<Address> {
 }
 
 fn family(address: *const libc::sockaddr) -> Option<i32> {
-    // SAFETY: an address that is not null begins with its family, and may lie at any place.
+    // SAFETY: a non-null address begins with its family, possibly unaligned.
     (!address.is_null()).then(|| i32::from(unsafe { ptr::read_unaligned(&raw const (*address).sa_family) }))
 }
 
@@ -105,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn this_machines_addresses_are_read_and_loopback_is_no_lan() {
+    fn loopback_has_an_address_but_is_not_a_lan() {
         let mut all = Vec::new();
         each_address(|interface, address| {
             if let Address::Ipv4(address, prefix) = address {

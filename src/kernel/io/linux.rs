@@ -1,4 +1,5 @@
-//! The data plane on Linux: IPVS, addresses on `lo` and settings of the agent's network namespace.
+//! The Linux data plane: IPVS, addresses on `lo`, routes and settings of the agent's network
+//! namespace.
 
 use super::{
     address::{AddressError, Addresses, InstalledAddress, LOOPBACK},
@@ -21,7 +22,8 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// For so long all but IPVS's tables is taken to be what a look has found, while changes follow one another. Where nothing changes, looks come sooner.
+/// How long the cached `HostState` is reused during a run of changes. When idle, drift checks
+/// refresh it sooner.
 const AROUND_STANDS: Duration = Duration::from_secs(2);
 
 /// A [`DataPlane`] on Linux.
@@ -30,23 +32,24 @@ pub struct Linux {
     addresses: Addresses,
     settings: Settings,
     reply_filters: ReplyFilters,
-    /// The tables as they were last read, and changed since. `None`: a change failed so that nobody knows what they are.
+    /// The tables as last read, plus our changes since. `None` after a failure with an unknown
+    /// outcome.
     known: Option<Tables>,
-    /// What the kernel's text of them comes to.
+    /// The expected summary of /proc/net/ip_vs.
     summary: Summary,
-    /// All else, and when it was last read. `None`: steps have changed it since.
+    /// The cached host state and when it was read. `None` after steps have changed it.
     around: Option<(Instant, Surroundings)>,
-    /// All else as the last look found it. `None`: steps have changed it since.
+    /// The host state at the last drift check. `None` after steps have changed it.
     looked_around: Option<Surroundings>,
-    /// Which services the next quick look reads whole.
+    /// Selects the services that the next drift check reads in full.
     slices: Slices,
     hash_tables: HashTables,
 }
 
-/// All services with their destinations. Whoever was given them shares them.
+/// All services with their destinations, shared copy-on-write with callers.
 type Tables = Shared<BTreeMap<ServiceKey, IpvsService>>;
 
-/// All but IPVS's tables.
+/// Everything except the IPVS tables.
 #[derive(Clone, PartialEq)]
 struct Surroundings {
     lo_addresses: BTreeSet<IpAddr>,
@@ -59,11 +62,8 @@ struct Surroundings {
 }
 
 impl Linux {
-    /// Opens the network namespace of the calling thread. Former settings are saved in `data_dir`, which must exist. Must be called within a tokio
-    /// runtime.
-    ///
-    /// # Errors
-    /// The netlink socket could not be opened.
+    /// Opens the calling thread's network namespace. Original values of settings are saved in
+    /// `data_dir`, which must exist. Needs a tokio runtime.
     pub fn open(data_dir: &Path) -> Result<Self, AddressError> {
         let addresses = Addresses::open()?;
         let settings = Settings::open(data_dir, addresses.clone());
@@ -81,15 +81,17 @@ impl Linux {
         })
     }
 
-    /// Compares the kernel with what is known of it. `None`: its tables are small or not known, or it could not be read.
+    /// Compares the kernel with the cache. Returns `None` if the tables are small or not cached, or
+    /// if reading failed.
     async fn compare(&mut self) -> Option<QuickLook> {
-        // Small tables are read whole at every look.
+        // Small tables are read in full every time.
         let known = self.known.clone().filter(|known| size(known) > LEAST_SLICE)?;
         let summary = Summary::read(Path::new(PROC_FILE)).await.ok()?;
         let around = self.surroundings().await.ok()?;
         let differing = self.summary.differences(&summary);
         let is_alike = differing.is_empty() && self.looked_around.as_ref() == Some(&around);
-        // The text lacks thresholds and rarer options: for these a few services more have their turn at each look.
+        // The /proc file omits thresholds and rarer options, so also read a rotating slice of
+        // services.
         let (mut slices, mut changed) = (self.slices, Vec::new());
         for key in slices.next(&known).into_iter().chain(differing) {
             let service = self.ipvs.read_one(&key).await.ok()?;
@@ -99,8 +101,9 @@ impl Linux {
         }
         drop(known);
         let is_same = is_alike && changed.is_empty() && !self.hash_tables.is_pending(&self.ipvs);
-        // Nothing is waited for from here on: a look that is broken off changes nothing of what is known. The text is remembered as it was read, also
-        // where the tables do not confirm it: the same services are not in doubt again and again.
+        // No awaits from here on, so a cancelled check leaves the cache unchanged. Keep the summary
+        // as it was read even if netlink did not confirm it, or the same services would be suspect
+        // at every check.
         (self.summary, self.slices) = (summary, slices);
         (self.around, self.looked_around) = (Some((Instant::now(), around.clone())), Some(around));
         let tables = self.known.as_mut()?;
@@ -113,7 +116,7 @@ impl Linux {
         Some(if is_same { QuickLook::Same } else { QuickLook::Changed })
     }
 
-    /// These tables, and all else as it was a moment ago, unless steps have changed it since.
+    /// Combines these tables with the host state, which is reread unless it is fresh.
     async fn remembered(&mut self, services: Tables) -> Result<KernelState, DataPlaneError> {
         let around = match self.around.take().filter(|(read, _)| read.elapsed() < AROUND_STANDS) {
             Some(around) => around,
@@ -179,7 +182,7 @@ impl Linux {
 impl DataPlane for Linux {
     async fn observe(&mut self, ipvs: IpvsUse) -> Result<KernelState, DataPlaneError> {
         let services = Tables::from(self.ipvs.read(ipvs).await?);
-        // Where IPVS need not be loaded, no tables are no reason to take it for loaded later.
+        // Cache only when IPVS is required: otherwise empty tables do not prove that it is loaded.
         let known = (ipvs == IpvsUse::Required).then(|| services.clone());
         let summary = match &known {
             Some(known) => Summary::of(known).await,
@@ -187,7 +190,8 @@ impl DataPlane for Linux {
         };
         self.around = None;
         let state = self.remembered(services).await?;
-        // Not before the last wait: nobody is told what a look found that was broken off, and the next one must find it again.
+        // Update the cache only after the last await. If the call is cancelled, the next one must
+        // find the same drift.
         (self.known, self.summary) = (known, summary);
         self.looked_around = self.around.as_ref().map(|(_, around)| around.clone());
         Ok(state)
@@ -229,7 +233,7 @@ impl DataPlane for Linux {
             }
             let done = match step {
                 Step::Ipvs(first) => {
-                    // Those that follow one another are sent in one pipeline; other steps are few.
+                    // Pipeline consecutive IPVS steps. Other steps are rare.
                     let run: Vec<&IpvsStep> = std::iter::once(first).chain(after.iter().map_while(Step::ipvs)).collect();
                     rest = &after[run.len() - 1..];
                     let failed = self.ipvs.change(&run).await;
@@ -251,16 +255,17 @@ impl DataPlane for Linux {
     }
 }
 
-/// What tables are after these steps, of which some have failed. `None`: nobody knows.
+/// Applies the successful steps to the cached tables. Returns `None` if a failure invalidates the
+/// cache.
 fn changed(mut tables: Tables, steps: &[&IpvsStep], failed: &[StepFailure]) -> Option<Tables> {
-    // They are in the order of their steps.
+    // Failures are in step order.
     let mut undone = failed.iter().peekable();
     for step in steps {
         if undone.next_if(|failure| failure.step.ipvs() == Some(*step)).is_none() {
             step.apply_to(&mut tables);
         }
     }
-    // Where most of a table is new, it has been filled in order.
+    // A mostly new map was filled in key order, which leaves its nodes half empty. Repack it.
     for of_one in steps.chunk_by(|one, next| one.service() == next.service()) {
         if let Some(service) = tables.get_mut(of_one[0].service()).filter(|service| of_one.len() > service.dests.len() / 2) {
             fill(&mut service.dests);
@@ -269,7 +274,8 @@ fn changed(mut tables: Tables, steps: &[&IpvsStep], failed: &[StepFailure]) -> O
     (!failed.iter().any(|failure| failure.casts_doubt_on(&tables))).then_some(tables)
 }
 
-/// What this kernel's IPVS is, for example `ip_vs 1.2.1 4096` (version, and buckets of the connection table). Empty where IPVS is not loaded.
+/// Describes IPVS as in `ip_vs 1.2.1 4096` (version and connection table buckets). Empty if IPVS is
+/// not loaded.
 pub async fn capabilities() -> Vec<String> {
     let Ok(Some(info)) = Ipvs::default().info().await else { return Vec::new() };
     let [_, major, minor, patch] = info.version.to_be_bytes();

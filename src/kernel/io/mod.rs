@@ -1,4 +1,4 @@
-//! The kernel itself: netlink, addresses, routes, sysctls, and the capabilities of this process.
+//! Linux implementation: netlink, addresses, routes, sysctls and process capabilities.
 
 pub mod address;
 pub mod changes;

@@ -1,4 +1,5 @@
-//! Which kernel modules for forwarding this machine has not, so that rules which need one are warned of before they are applied.
+//! Finds the forwarding modules that this host lacks, so that `plan` can warn about a configuration
+//! that needs one.
 
 use crate::model::{PersistenceEngine, Scheduler, Tunnel};
 use std::{collections::BTreeSet, fs, path::PathBuf, time::SystemTime};
@@ -6,7 +7,7 @@ use std::{collections::BTreeSet, fs, path::PathBuf, time::SystemTime};
 /// The systemd unit hides `/lib/modules`, and mounts the running kernel's directory here.
 const UNDER_UNIT: &str = "/run/lvs-agent-modules";
 
-/// See the file's first line. Looks again only when the list of modules has changed, as it does when a package brings some.
+/// Caches the missing modules until `modules.dep` changes, for example after a package install.
 #[derive(Debug, Default)]
 pub struct Modules {
     listed: Option<SystemTime>,
@@ -14,8 +15,8 @@ pub struct Modules {
 }
 
 impl Modules {
-    /// The names of those that are neither in the kernel nor to be loaded. None where the machine has no list of them (`modules.dep`, depmod(8)): a kernel without
-    /// modules has everything or nothing.
+    /// The modules that are neither built in nor loadable. Empty if there is no `modules.dep`
+    /// (depmod(8)), since nothing can be said about a kernel without modules.
     pub fn missing(&mut self) -> &BTreeSet<String> {
         let folder = PathBuf::from("/lib/modules").join(&*rustix::system::uname().release().to_string_lossy());
         let folder = if folder.is_dir() { folder } else { UNDER_UNIT.into() };
@@ -30,7 +31,8 @@ impl Modules {
     }
 }
 
-/// Lines are `kernel/net/netfilter/ipvs/ip_vs_rr.ko.xz: …` in the one, and the same without what follows the path in the other.
+/// Lines of `modules.dep` look like `kernel/net/netfilter/ipvs/ip_vs_rr.ko.xz: …`. Those of
+/// `modules.builtin` have only the path.
 fn absent(loadable: &str, builtin: &str) -> BTreeSet<String> {
     let module = |line: &str| {
         let path = line.split(':').next()?;
@@ -48,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_built_in_or_can_be_loaded_is_not_missing() {
+    fn builtin_and_loadable_modules_are_not_missing() {
         let all = Scheduler::ALL.iter().filter(|scheduler| **scheduler != Scheduler::Mh);
         let loadable: String =
             all.map(|one| format!("kernel/net/netfilter/ipvs/{}.ko.xz: kernel/net/x.ko\n", one.module())).collect();

@@ -1,4 +1,4 @@
-//! Asks the kernel which Ethernet address a neighbour has.
+//! Looks up a neighbour's MAC address in the kernel's neighbour table.
 
 use super::address::{AddressError, Addresses};
 use crate::model::Mac;
@@ -10,11 +10,8 @@ use rtnetlink::packet_route::{
 use std::{io, net::IpAddr};
 
 impl Addresses {
-    /// The Ethernet address behind an interface that has `address`, as the kernel has learned it; `None`: it has not, and begins to ask, so that it may know it
-    /// a moment later.
-    ///
-    /// # Errors
-    /// The kernel does not answer.
+    /// Returns the MAC address of `address` on an interface. If it is unknown, starts resolution
+    /// and returns `None`, so a later call may succeed.
     pub async fn neighbour(&self, index: u32, address: IpAddr) -> Result<Option<Mac>, AddressError> {
         let known = match self.request(RouteNetlinkMessage::GetNeighbour(message(index, address)), 0).await {
             Ok(known) => known,
@@ -47,7 +44,7 @@ fn message(index: u32, address: IpAddr) -> NeighbourMessage {
     message
 }
 
-/// None while the kernel still asks, and where nobody has answered it.
+/// Returns `None` while resolution is pending, or if it has failed.
 fn mac_of(neighbour: &NeighbourMessage) -> Option<Mac> {
     neighbour.attributes.iter().find_map(|attribute| match attribute {
         NeighbourAttribute::LinkLayerAddress(bytes) => bytes.as_slice().try_into().ok().map(Mac),

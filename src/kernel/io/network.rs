@@ -1,4 +1,4 @@
-//! Reads the interfaces and addresses of this machine (of this network namespace), which the node gossips.
+//! Reads the interfaces and addresses that this node publishes by gossip.
 
 use super::{
     address::{AddressError, Addresses, InstalledAddress, LOOPBACK, MARK},
@@ -15,11 +15,11 @@ use rtnetlink::{
 };
 use std::{collections::BTreeSet, net::IpAddr};
 
-/// The file that names all interfaces. Netlink's list may contain a kind of interface that our decoder does not know.
+/// Lists all interface names. The netlink dump may contain kinds of interface that the decoder
+/// rejects.
 pub(super) const INTERFACES: &str = "/proc/self/net/dev";
 
 impl Addresses {
-    /// The present interfaces and addresses.
     pub async fn network(&self) -> Result<NodeNetwork, AddressError> {
         let text = std::fs::read_to_string(INTERFACES).map_err(AddressError::Interfaces)?;
         let mut interfaces = names(&text);
@@ -31,26 +31,20 @@ impl Addresses {
         Ok(NodeNetwork { interfaces, in_vrf, addresses, more_addresses: !others.is_empty(), ..NodeNetwork::default() })
     }
 
-    /// Whether an interface other than `lo` has this address together with a network, so that it is a way to others there.
+    /// Returns true if an interface other than `lo` has this address as part of a subnet.
     pub async fn is_on_network(&self, address: IpAddr) -> Result<bool, AddressError> {
         let stands = |found: &InstalledAddress| found.address == address && found.interface != LOOPBACK && !found.is_host();
         Ok(self.list().await?.iter().any(stands))
     }
 
-    /// The longest packet of the interface that has this address, in bytes; `None`: there is none.
-    ///
-    /// # Errors
-    /// The kernel does not answer.
+    /// The MTU of the interface that has this address, if any.
     pub async fn mtu_at(&self, address: IpAddr) -> Result<Option<u32>, AddressError> {
         let found = self.list().await?.into_iter().find(|found| found.address == address && found.interface != LOOPBACK);
         let read = found.and_then(|found| std::fs::read_to_string(format!("/sys/class/net/{}/mtu", found.interface)).ok());
         Ok(read.and_then(|text| text.trim().parse().ok()))
     }
 
-    /// Whether an interface has a carrier, which one that is down has not; `None`: there is none of that name.
-    ///
-    /// # Errors
-    /// The kernel does not answer.
+    /// Returns whether the interface is up with a carrier, or `None` if it does not exist.
     pub async fn has_carrier(&self, interface: &str) -> Result<Option<bool>, AddressError> {
         let mut all = LinkMessage::default();
         all.attributes.push(LinkAttribute::ExtMask(vec![LinkExtentMask::SkipStats]));
@@ -84,25 +78,28 @@ impl Addresses {
     }
 }
 
-/// Reads the file: two header lines, then for each interface its name, a colon and numbers. Links that come and go with VIPs are none of the machine's.
+/// Parses /proc/net/dev: two header lines, then a name, a colon and counters per interface. Skips
+/// the macvlan links that the agent creates for VIPs.
 pub(super) fn names(text: &str) -> BTreeSet<String> {
     let names = text.lines().skip(2).filter_map(|line| Some(line.split_once(':')?.0.trim_start()));
     names.filter(|name| below(name).is_none()).map(str::to_owned).collect()
 }
 
-/// Whether an address is the machine's own and of use beyond one link. Addresses on `lo` are left out: they may be VIPs that somebody has put on a real server.
+/// Returns true for a permanent address of this host. Addresses on `lo` are excluded, since an
+/// operator may have put a VIP there.
 pub fn is_own(found: &InstalledAddress) -> bool {
     found.interface != LOOPBACK && is_lasting(found)
 }
 
-/// Whether an address is of use beyond one link, and no VIP of the agent's. One that the agent has put on a director has the agent's mark or, where the
-/// kernel does not support marks, is a host address with a lifetime.
+/// Returns true for a global address that is not one of the agent's VIPs. A VIP on a director has
+/// the agent's mark or, on kernels without marks, is a host address with a lifetime.
 fn is_lasting(found: &InstalledAddress) -> bool {
     let leased = found.is_host() && found.valid_lft.is_some();
     found.proto != Some(MARK) && !leased && is_global(found.address)
 }
 
-/// Whether no neighbour hears of an address: it is for itself alone, on an interface without ARP. A real server may have a VIP there, besides the one on `lo`.
+/// Returns true for a host address on an interface without ARP, which no neighbour can resolve. A
+/// real server may have a VIP there in addition to `lo`.
 pub fn is_unheard(found: &InstalledAddress) -> bool {
     found.is_host() && is_without_arp(&found.interface)
 }
@@ -116,13 +113,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_taken_from_the_kernels_table() {
+    fn parses_interface_names() {
         let text = "Inter-|   Receive\n face |bytes\n    lo:  100 0\n  eth0: 1 2\nvip4-51-2: 1 2\naVeryLongName15:3 4\n";
         assert_eq!(names(text), ["aVeryLongName15", "eth0", "lo"].map(str::to_owned).into());
     }
 
     #[test]
-    fn vips_and_what_is_nobodys_else_are_not_a_nodes_own() {
+    fn own_addresses_exclude_vips_and_link_local() {
         let found = |interface: &str, address: &str, prefix, proto, valid_lft| InstalledAddress {
             interface: interface.to_owned(),
             index: 2,
@@ -146,11 +143,11 @@ mod tests {
         }
         let on_lo = [("10.255.0.11", 32, None), ("10.0.0.100", 32, Some(MARK)), ("127.0.0.1", 8, None)];
         let on_lo = on_lo.map(|(address, prefix, proto)| found("lo", address, prefix, proto, None));
-        assert_eq!(on_lo.each_ref().map(is_lasting), [true, false, false], "a machine may ask others from the first");
+        assert_eq!(on_lo.each_ref().map(is_lasting), [true, false, false], "the first can be a source address");
     }
 
     #[tokio::test]
-    async fn this_machine_has_loopback_and_does_not_tell_its_address() {
+    async fn network_lists_loopback_but_not_its_address() {
         let (addresses, localhost) = (Addresses::open().unwrap(), IpAddr::from([127, 0, 0, 1]));
         let network = addresses.network().await.unwrap();
         assert!(network.interfaces.contains(LOOPBACK) && !network.more, "{network:?}");

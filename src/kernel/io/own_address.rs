@@ -1,4 +1,4 @@
-//! Reads from the kernel what this machine's own address is chosen by: interfaces, addresses, default routes.
+//! Reads the interfaces, addresses and default routes from which the node's address is chosen.
 
 use super::address::{AddressError, Addresses, InstalledAddress, LOOPBACK, MARK, any_socket, installed};
 use crate::kernel::{
@@ -16,7 +16,6 @@ use rtnetlink::{
 use std::{net::IpAddr, os::unix::net::UnixDatagram};
 
 impl Addresses {
-    /// What this machine's address is chosen by.
     pub async fn host_network(&self) -> Result<HostNetwork, AddressError> {
         let socket = any_socket().map_err(AddressError::List)?;
         let all = RouteNetlinkMessage::GetAddress(AddressMessage::default());
@@ -36,7 +35,7 @@ impl Addresses {
     }
 }
 
-/// The name under which the kernel lists an interface that may have been called by an alternative name; `None`: there is no such interface.
+/// Resolves an alternative interface name to the primary one. `None` if there is no such interface.
 pub fn listed_name(interface: &str) -> Option<String> {
     let socket = any_socket().ok()?;
     let index = rustix::net::netdevice::name_to_index(&socket, interface).ok()?;
@@ -57,13 +56,13 @@ fn host_address(socket: &UnixDatagram, message: &RouteNetlinkMessage) -> Option<
         interface: found.interface,
         address: found.address,
         prefix: found.prefix,
-        // The kernel has one flag for secondary addresses of IPv4 and temporary ones of IPv6.
+        // The kernel uses one flag for secondary IPv4 addresses and temporary IPv6 ones.
         secondary: flags.contains(AddressHeaderFlags::Secondary) || is_deprecated,
         is_leased: found.valid_lft.is_some(),
     })
 }
 
-/// `is_deprecated`: others are spoken from, which holds for every VIP of IPv6, and for none that DHCP has just given.
+/// Classifies an address. Every IPv6 VIP is deprecated, while a fresh DHCP address is not.
 fn good_for(found: &InstalledAddress, scope: AddressScope, peer: bool, is_deprecated: bool) -> AddressUse {
     let far = matches!(scope, AddressScope::Universe | AddressScope::Site | AddressScope::Other(_));
     if found.proto == Some(MARK) {
@@ -81,7 +80,7 @@ fn good_for(found: &InstalledAddress, scope: AddressScope, peer: bool, is_deprec
     }
 }
 
-/// The ways out of a default route of the main table; none of another route. Next hops that are dead lead nowhere.
+/// The live next hops of a default route in the main table. Empty for other routes.
 fn ways_out(socket: &UnixDatagram, message: &RouteNetlinkMessage) -> Vec<DefaultRoute> {
     let RouteNetlinkMessage::NewRoute(RouteMessage { header, attributes, .. }) = message else { return Vec::new() };
     let table = attributes.iter().find_map(|attribute| match attribute {
@@ -142,7 +141,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn this_machines_addresses_are_judged() {
+    async fn host_network_classifies_loopback() {
         let network = Addresses::open().unwrap().host_network().await.unwrap();
         let loopback = network.addresses.iter().find(|found| found.address == IpAddr::from([127, 0, 0, 1]));
         assert_eq!(loopback.map(|found| (found.good_for, found.prefix)), Some((AddressUse::Loopback, 8)), "{network:?}");
@@ -151,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn vips_and_addresses_of_one_link_are_told_from_a_machines_own() {
+    fn classifies_vips_and_link_local_addresses() {
         let installed = |interface: &str, address: &str, prefix, proto, valid_lft| {
             let address = address.parse().unwrap();
             InstalledAddress { interface: interface.to_owned(), index: 2, address, prefix, proto, valid_lft }
@@ -170,7 +169,7 @@ mod tests {
         assert_eq!(judged("eth0", "169.254.1.1", 16, None, None, AddressScope::Link, false), AddressUse::OneLink);
         assert_eq!(judged("eth0", "10.0.0.11", 24, None, None, AddressScope::Link, false), AddressUse::OneLink);
         assert_eq!(judged("eth0", "fe80::11", 64, None, None, far, false), AddressUse::OneLink);
-        // DHCP gives host addresses of IPv6; a VIP is deprecated from the beginning.
+        // DHCPv6 assigns host addresses too, but a VIP is deprecated from the start.
         assert_eq!(judged("eth0", "2001:db8::11", 128, None, Some(3600), far, false), AddressUse::Own);
         let unmarked_vip = installed("eth0", "2001:db8::100", 128, None, Some(1));
         assert_eq!(good_for(&unmarked_vip, far, false, true), AddressUse::HostWithLifetime);

@@ -1,4 +1,4 @@
-//! Packet sockets for what neighbours are told and asked (packet(7)).
+//! Packet sockets for ARP and neighbour discovery (packet(7)).
 
 use super::address::interface_index;
 use crate::model::Mac;
@@ -15,16 +15,16 @@ pub const ETH_P_ARP: u16 = 0x0806;
 /// The EtherType of IPv6.
 pub const ETH_P_IPV6: u16 = 0x86dd;
 
-/// The thread that closes a socket needs next to nothing.
+/// Stack size of the thread that closes a socket.
 const STACK_BYTES: usize = 64 << 10;
 
-/// One that is closed by a thread of its own: the kernel waits until no processor looks at it any more, often for 15 ms (`packet_release` in
-/// net/packet/af_packet.c).
+/// A packet socket that is closed on a separate thread. Closing waits for an RCU grace period,
+/// often 15 ms (`packet_release` in net/packet/af_packet.c).
 #[derive(Debug)]
 pub struct PacketSocket(Option<Socket>);
 
 impl PacketSocket {
-    /// It is never given a frame before it is bound to a protocol.
+    /// Opens a socket that receives nothing until it is bound to a protocol.
     pub fn open() -> io::Result<Self> {
         Socket::new(Domain::PACKET, Type::RAW.nonblocking().cloexec(), None).map(|socket| Self(Some(socket)))
     }
@@ -34,7 +34,7 @@ impl Deref for PacketSocket {
     type Target = Socket;
 
     fn deref(&self) -> &Socket {
-        self.0.as_ref().expect("it is taken when this is dropped")
+        self.0.as_ref().expect("present until dropped")
     }
 }
 
@@ -47,15 +47,15 @@ impl AsRawFd for PacketSocket {
 impl Drop for PacketSocket {
     fn drop(&mut self) {
         let socket = self.0.take();
-        // Where there is no thread to be had, it is closed here.
+        // If spawning fails, the closure is dropped and the socket closes here.
         let _ = thread::Builder::new().name("close-packets".to_owned()).stack_size(STACK_BYTES).spawn(move || drop(socket));
     }
 }
 
-/// A socket that hears and sends ARP on `interface`, where its frames go, and the interface's own address.
+/// Returns an ARP socket on `interface`, the address to send to, and the interface's MAC address.
 pub fn arp_socket(interface: &str) -> io::Result<(PacketSocket, SockAddr, Mac)> {
     let index = interface_index(interface).map_err(io::Error::other)?;
-    // What it hears is settled when it is bound: no frame of another interface comes in before.
+    // Set the protocol only when binding, so that no frame from another interface arrives first.
     let socket = PacketSocket::open()?;
     let arp = link_address(index, ETH_P_ARP)?;
     socket.bind(&arp)?;
@@ -63,7 +63,8 @@ pub fn arp_socket(interface: &str) -> io::Result<(PacketSocket, SockAddr, Mac)> 
     Ok((socket, arp, mac))
 }
 
-/// The same for neighbour discovery: of all IPv6 it is given only ICMPv6 that no router has passed on (RFC 4861 §7.1).
+/// Like [`arp_socket`], for neighbour discovery. Receives only ICMPv6 with a hop limit of 255 (RFC
+/// 4861 §7.1).
 pub fn neighbour_socket(interface: &str) -> io::Result<(PacketSocket, SockAddr, Mac)> {
     let index = interface_index(interface).map_err(io::Error::other)?;
     let socket = PacketSocket::open()?;
@@ -74,7 +75,7 @@ pub fn neighbour_socket(interface: &str) -> io::Result<(PacketSocket, SockAddr, 
     Ok((socket, ipv6, mac))
 }
 
-/// A filter for frames that have these bytes at these places (Linux's networking/filter.rst).
+/// A BPF filter that accepts frames with these bytes at these offsets (networking/filter.rst).
 fn only(bytes: &[(u32, u8)]) -> Vec<SockFilter> {
     let (load, equals, end) = (0x30, 0x15, 0x06); // BPF_LD | BPF_B | BPF_ABS, BPF_JMP | BPF_JEQ, BPF_RET
     let test = |(at, byte): &(u32, u8)| {
@@ -83,10 +84,11 @@ fn only(bytes: &[(u32, u8)]) -> Vec<SockFilter> {
     bytes.iter().flat_map(test).chain([SockFilter::new(end, 0, 0, u32::MAX)]).collect()
 }
 
-/// packet(7)'s address of an interface.
+/// The `sockaddr_ll` of an interface.
 pub fn link_address(index: u32, protocol: u16) -> io::Result<SockAddr> {
     let index = i32::try_from(index).map_err(io::Error::other)?;
-    // SAFETY: `sockaddr_ll` is plain numbers, so all zeros is a value of it; it is smaller than the storage and ends where `length` says.
+    // SAFETY: all zeros is a valid `sockaddr_ll`. It fits the storage, and `length` is set to its
+    // size.
     let ((), address) = unsafe {
         SockAddr::try_init(|storage, length| {
             let mut link: libc::sockaddr_ll = mem::zeroed();
@@ -94,7 +96,7 @@ pub fn link_address(index: u32, protocol: u16) -> io::Result<SockAddr> {
             link.sll_protocol = protocol.to_be();
             link.sll_ifindex = index;
             storage.cast::<libc::sockaddr_ll>().write(link);
-            *length = u32::try_from(size_of::<libc::sockaddr_ll>()).expect("it has 20 bytes");
+            *length = u32::try_from(size_of::<libc::sockaddr_ll>()).expect("sockaddr_ll is 20 bytes");
             Ok(())
         })?
     };
@@ -107,10 +109,10 @@ pub fn hardware_address(socket: &Socket) -> io::Result<Mac> {
     if i32::from(address.family()) != libc::AF_PACKET {
         return Err(io::ErrorKind::InvalidData.into());
     }
-    // SAFETY: the family says that it is a `sockaddr_ll`, and the storage behind the pointer is larger and aligned for any address.
+    // SAFETY: the family is AF_PACKET, and the storage is large and aligned enough for any address.
     let link = unsafe { address.as_ptr().cast::<libc::sockaddr_ll>().read() };
     match link.sll_halen {
         6 => Ok(Mac(*link.sll_addr.first_chunk().expect("sll_addr has 8 bytes"))),
-        _ => Err(io::Error::new(io::ErrorKind::Unsupported, "the interface has no Ethernet address")),
+        _ => Err(io::Error::new(io::ErrorKind::Unsupported, "the interface has no MAC address")),
     }
 }

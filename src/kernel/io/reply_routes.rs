@@ -26,16 +26,17 @@ use std::{
     net::IpAddr,
 };
 
-/// Before the main table, after the local one. Also the mark by which people see whose rules these are (`ip rule`).
+/// After the local table and before the main one. Also identifies these rules in `ip rule`.
 const PRIORITY: u32 = 7400;
 /// After the main and default tables.
 const LAST_RESORT: u32 = 47400;
 /// The protocol number of all rules but those by source port. A guard of any release deletes rules
 /// with [`MARK`] and no ports when it starts, because it takes them for those of a VIP group.
 const RULE_PROTOCOL: u8 = MARK + 1;
-/// The tables of this agent's begin with an L: the rest of the number is made of the gateway's address.
+/// The agent's table IDs have `L` as their top byte and a hash of the gateway below.
 const TABLES: u32 = 0x4c00_0000;
-/// `FIB_RULE_FIND_SADDR` (linux/fib_rules.h): while the kernel looks for a way from no address in particular, the rule holds if it would then choose the rule's.
+/// `FIB_RULE_FIND_SADDR` (linux/fib_rules.h): a lookup without a source address matches if the
+/// kernel would then choose the rule's source.
 const FINDS_SOURCE: u32 = 0x1_0000;
 
 impl Addresses {
@@ -89,14 +90,14 @@ impl Addresses {
         Ok(gateways)
     }
 
-    /// Sends responses to the gateway: first the route, then the rule that leads to it.
+    /// Adds the route to the gateway, then the rule that selects it.
     pub async fn add_reply_route(&self, route: &ReplyRoute) -> Result<(), AddressError> {
         let by_gateway = RouteNetlinkMessage::NewRoute(default_route(route.gateway));
         self.change(by_gateway, NLM_F_ACK | NLM_F_CREATE | NLM_F_REPLACE, &[]).await?;
         self.change(RouteNetlinkMessage::NewRule(rule(route)), NLM_F_ACK | NLM_F_CREATE | NLM_F_EXCL, &[libc::EEXIST]).await
     }
 
-    /// Takes the rule away, and the route when no other rule leads to it.
+    /// Removes the rule, and the route unless another rule uses it.
     pub async fn remove_reply_route(&self, route: &ReplyRoute) -> Result<(), AddressError> {
         self.change(RouteNetlinkMessage::DelRule(rule(route)), NLM_F_ACK, &[libc::ENOENT]).await?;
         if self.reply_routes().await?.iter().any(|other| other.gateway == route.gateway) || route.gateway.is_unspecified() {
@@ -105,7 +106,7 @@ impl Addresses {
         self.change(RouteNetlinkMessage::DelRoute(default_route(route.gateway)), NLM_F_ACK, &[libc::ESRCH]).await
     }
 
-    /// `fine`: error numbers that say that nothing is left to do.
+    /// Sends a change. The error numbers in `ignored` mean that it is already in effect.
     async fn change(&self, message: RouteNetlinkMessage, flags: u16, fine: &[i32]) -> Result<(), AddressError> {
         match self.request(message, flags).await {
             Err(error) if !error.raw_os_error().is_some_and(|number| fine.contains(&number)) => {
@@ -176,7 +177,8 @@ fn by_port(protocol: Protocol, ports: PortRange) -> impl Iterator<Item = RuleAtt
     [RuleAttribute::IpProtocol(protocol), RuleAttribute::SourcePortRange(ports)].into_iter()
 }
 
-/// One of the agent's rules with its table, but without a gateway. `None`: it is another program's.
+/// Parses one of the agent's rules into its table and a route without a gateway. `None` for other
+/// programs' rules.
 fn read_rule(message: &RuleMessage) -> Option<(u32, ReplyRoute)> {
     let (mut from, mut protocol, mut ports, mut mark, mut table, mut owner) = (None, None, None, None, None, None);
     for attribute in &message.attributes {
@@ -208,7 +210,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn own_rules_read_back_and_foreign_ones_do_not() {
+    fn own_rules_round_trip_and_foreign_ones_are_ignored() {
         let (address, ports) = (IpAddr::from([10, 0, 0, 21]), PortRange { first: 80, last: 90 });
         for selector in [
             Selector::Mark(ReplyMark(0x1001)),

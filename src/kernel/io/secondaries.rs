@@ -1,29 +1,28 @@
-//! Keeps an interface's secondary addresses while a primary one is taken off. Without `promote_secondaries` (ip-sysctl.rst; systemd sets it, the
-//! kernel's default is off) the kernel removes with an address all others of its subnet that came later: a machine's own may be one of them.
+//! Protects an interface's secondary addresses while a primary one is removed.
+//!
+//! Without `promote_secondaries` (ip-sysctl.rst), removing an address also removes all later ones
+//! in its subnet, which may include the host's own. systemd enables it, but the kernel's default is
+//! off.
 
 use super::address::AddressError;
 use std::{fs, io, path::PathBuf};
 
-/// While it lives, secondary addresses of an interface are kept.
+/// Keeps `promote_secondaries` enabled on an interface until dropped.
 #[derive(Debug)]
 pub struct Secondaries {
-    /// The sysctl that is to be put back.
+    /// The sysctl to restore.
     changed: Option<PathBuf>,
 }
 
 impl Secondaries {
-    /// From now on.
-    ///
-    /// # Errors
-    /// They cannot be kept.
     pub fn keep(interface: &str) -> Result<Self, AddressError> {
-        // A name cannot contain a slash.
+        // An interface name cannot contain a slash.
         let path = PathBuf::from(format!("/proc/sys/net/ipv4/conf/{interface}/promote_secondaries"));
         let changed = match turn_on(&path) {
-            // An interface that is gone, or one without IPv4, has no such addresses.
+            // The interface is gone or has no IPv4, so there is nothing to protect.
             Err(error) if error.kind() == io::ErrorKind::NotFound => false,
             Err(source) => {
-                let what = format!("keep the other addresses of {interface}");
+                let what = format!("enable promote_secondaries on {interface}");
                 return Err(AddressError::Kernel { what, interface: interface.to_owned(), source });
             }
             Ok(changed) => changed,
@@ -32,7 +31,7 @@ impl Secondaries {
     }
 }
 
-/// Returns whether it was off.
+/// Returns true if it was off.
 fn turn_on(path: &PathBuf) -> io::Result<bool> {
     let is_off = fs::read_to_string(path)?.trim() == "0";
     if is_off {
@@ -44,7 +43,7 @@ fn turn_on(path: &PathBuf) -> io::Result<bool> {
 impl Drop for Secondaries {
     fn drop(&mut self) {
         if let Some(path) = &self.changed {
-            // An interface that is gone meanwhile has no setting to put back.
+            // Fails only if the interface is gone.
             fs::write(path, "0").ok();
         }
     }
@@ -55,12 +54,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_interface_that_is_not_there_has_nothing_to_keep() {
+    fn missing_interface_is_not_an_error() {
         assert!(Secondaries::keep("no-such-if").unwrap().changed.is_none());
     }
 
     #[test]
-    fn what_was_off_is_on_as_long_as_wanted() {
+    fn sysctl_is_enabled_until_drop() {
         let path = std::env::temp_dir().join(format!("lvs-agent-promote-{}", std::process::id()));
         for (before, meanwhile, after) in [("0\n", "1", "0"), ("1\n", "1\n", "1\n")] {
             fs::write(&path, before).unwrap();

@@ -1,4 +1,4 @@
-//! Reads and sets what the agent holds for as long as it needs it, with the values from before kept on disk.
+//! Reads, sets and restores kernel settings. Original values are recorded on disk.
 
 mod director;
 mod forwarding;
@@ -35,16 +35,15 @@ use std::{
     },
 };
 
-/// Longest record of former values, in bytes: far beyond any of ours.
+/// Size limit of the record, far above any real one.
 const RECORD_BYTES: u64 = 1 << 20;
 const RECORD: &str = "former-settings.json";
-/// What could not be done, of VIPs for which this machine takes no packets.
-const TO_IPVS: &str = "leave packets for VIPs to IPVS alone";
+/// The action named in errors about the `accept` table.
+const TO_IPVS: &str = "restrict VIP traffic to IPVS";
 const VERSION: u32 = 1;
-/// Where the kernel has its sysctls.
 const SYSCTLS: &str = "/proc/sys";
 
-/// The names of IPVS's own sysctls in this kernel; none where IPVS is not loaded.
+/// The names of this kernel's IPVS sysctls. Empty if IPVS is not loaded.
 pub fn ipvs_sysctls() -> BTreeSet<String> {
     of_ipvs(Path::new(SYSCTLS)).collect()
 }
@@ -54,13 +53,13 @@ fn of_ipvs(directory: &Path) -> impl Iterator<Item = String> {
     entries.filter_map(|entry| Some(entry.ok()?.file_name().to_str()?.to_owned()))
 }
 
-/// What the settings were before this agent changed them.
+/// The on-disk record of the values that settings had before the agent changed them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Former {
     version: u32,
-    /// The boot in which the agent changed them. A later boot began with its own settings, so nothing is to be put back then.
+    /// The boot ID at the time of the change. After a reboot there is nothing to restore.
     boot: String,
-    /// By name, the former value, and the one that the agent has set.
+    /// The original value and the agent's value, by name.
     values: BTreeMap<String, (String, String)>,
     /// For each forwarding switch that the agent has turned on, the former values of the sysctls
     /// that the kernel overwrote.
@@ -76,14 +75,14 @@ pub struct Settings {
     boot_id: PathBuf,
     record: PathBuf,
     addresses: Addresses,
-    /// This kernel cannot have clients send what fits into a tunnel ([`SEGMENTS`]). All but the longest packets pass nevertheless.
+    /// Set once MSS clamping ([`MSS_CLAMP`]) has failed. All but the largest packets still pass.
     lacks_segments: Arc<AtomicBool>,
-    /// This kernel has refused the table for local clients.
+    /// Set if the kernel has rejected the table for local clients.
     local_clients_error: Arc<Mutex<Option<String>>>,
 }
 
 impl Settings {
-    /// Former values are recorded in the agent's data directory.
+    /// Original values are recorded in `data_dir`.
     pub fn open(data_dir: &Path, addresses: Addresses) -> Self {
         let (directory, boot_id) = (SYSCTLS.into(), "/proc/sys/kernel/random/boot_id".into());
         Self {
@@ -96,7 +95,8 @@ impl Settings {
         }
     }
 
-    /// The present values of all that the agent may hold at any time, and of what it holds now, as far as this kernel has them.
+    /// The current values of the settings that the agent may need, and of those in `held`. Omits
+    /// any that this kernel lacks.
     pub async fn present(&self, held: &BTreeMap<String, String>) -> Result<BTreeMap<String, String>, DataPlaneError> {
         let fixed = ARP_SILENCE.iter().chain(&RESCHEDULING).map(|setting| setting.name.to_string());
         let fixed = fixed.chain([ALL_RP_FILTER, LOCAL_PORTS].map(str::to_owned));
@@ -121,19 +121,20 @@ impl Settings {
         Ok(present)
     }
 
-    /// The `rp_filter` of each of these interfaces, by the sysctl's name.
+    /// The `rp_filter` of each interface, by sysctl name.
     pub fn rp_filters(&self, interfaces: BTreeSet<&str>) -> Result<BTreeMap<String, String>, DataPlaneError> {
         let names = interfaces.into_iter().map(|interface| loose_rp_filter(interface).name.into_owned());
         names.filter_map(|name| self.sysctl(&name).map(|value| Some((name, value?))).transpose()).collect()
     }
 
-    /// What was there before the agent changed it.
+    /// The original values of the settings that the agent has changed.
     pub fn former(&self) -> Result<BTreeMap<String, String>, DataPlaneError> {
         let values = self.record()?.map(|record| record.values).unwrap_or_default();
         Ok(values.into_iter().map(|(name, (former, _))| (name, former)).collect())
     }
 
-    /// Sets one. Its former value is on disk before, and is never overwritten by the agent's own.
+    /// Sets a value. The original is saved to disk first, and is never replaced by one of the
+    /// agent's values.
     pub async fn set(&self, name: &str, value: &str) -> Result<(), DataPlaneError> {
         let Some(present) = self.value(name).await? else {
             return Err(failed("find", &self.directory.join(name))(io::ErrorKind::NotFound.into()));
@@ -148,11 +149,13 @@ impl Settings {
         self.write(name, value).await
     }
 
-    /// Puts the former value of one back, except where another program has changed the agent's value meanwhile, and forgets it.
+    /// Restores and forgets the original value. Leaves the setting alone if another program has
+    /// changed it since.
     pub async fn restore(&self, name: &str) -> Result<(), DataPlaneError> {
         let Some(mut record) = self.record()? else { return self.forget() };
         let Some((former, ours)) = record.values.get(name).cloned() else { return Ok(()) };
-        // These are the agent's alone, and read otherwise when an interface has changed meanwhile.
+        // Only the agent uses these, and their value changes when an interface does, so always
+        // restore them.
         let is_its_own = matches!(Place::of(name), Place::Segments(..) | Place::OwnTunnel(..));
         if let Some(family) = forwarding::switched_by(name) {
             self.stop_forwarding(family, name, &former, &record)?;
@@ -184,7 +187,8 @@ impl Settings {
         self.record.parent().expect("the record is a file in the data directory")
     }
 
-    /// The record of this boot. A record that cannot be decoded is ignored: the settings are then left as they are.
+    /// The record for this boot. A record that cannot be decoded is ignored, which leaves the
+    /// settings as they are.
     fn record(&self) -> Result<Option<Former>, DataPlaneError> {
         let (content, older) = (durable::read(&self.record, RECORD_BYTES)?, legacy::read(self.data_dir())?);
         let records = content.and_then(|content| serde_json::from_slice::<Former>(&content).ok()).into_iter().chain(older);
@@ -205,7 +209,7 @@ impl Settings {
         Ok(text.trim().to_owned())
     }
 
-    /// `None` where the kernel has no such sysctl, or does not show it.
+    /// Returns `None` if the sysctl is missing or unreadable.
     async fn value(&self, name: &str) -> Result<Option<String>, DataPlaneError> {
         match Place::of(name) {
             Place::Link(link) => Ok(Some(link_state(link).to_owned())),
@@ -234,7 +238,7 @@ impl Settings {
         }
     }
 
-    /// With single spaces between several numbers.
+    /// Reads a sysctl and normalises whitespace to single spaces.
     fn sysctl(&self, name: &str) -> Result<Option<String>, DataPlaneError> {
         let path = self.directory.join(name);
         match fs::read_to_string(&path) {
@@ -255,23 +259,23 @@ impl Settings {
             Place::GuePort(family, port) => set_gue_port(family, port, value == TAKEN).await,
             Place::Director(setting) => self.write_director(setting, value).await,
             Place::IpvsAlone(family) => {
-                accept::set_vips(family, &values(value, "a VIP that is no address")?).map_err(unchanged(TO_IPVS))
+                accept::set_vips(family, &values(value, "invalid VIP address")?).map_err(unchanged(TO_IPVS))
             }
             Place::Segments(family, interface) => {
-                let vips = values(value, "a VIP that is no address")?;
+                let vips = values(value, "invalid VIP address")?;
                 if let Err(error) = segments::set_vips(family, interface, &vips)
                     && !self.lacks_segments.swap(true, Relaxed)
                 {
                     let error = with_sources(&error);
                     tracing::warn!(
                         error,
-                        "clients are not told to send what fits into a tunnel, and depend on path MTU discovery"
+                        "cannot clamp the TCP MSS for tunnels; clients depend on path MTU discovery"
                     );
                 }
                 Ok(())
             }
             Place::Timeout(nth) => {
-                let seconds = value.parse().map_err(|_| DataPlaneError::Malformed("a timeout that is no number"))?;
+                let seconds = value.parse().map_err(|_| DataPlaneError::Malformed("invalid timeout"))?;
                 Ipvs::default().set_timeout(TIMEOUT_ATTRIBUTES[nth], seconds).await
             }
             Place::SyncDaemon { is_master } => {
@@ -285,17 +289,17 @@ impl Settings {
     }
 }
 
-/// What a name stands for.
+/// The kernel object behind a setting's name.
 enum Place<'a> {
     Link(&'a str),
-    /// With the address at which it takes packets.
+    /// With the tunnel's local address.
     OwnTunnel(OwnTunnel, IpAddr),
     GuePort(Family, u16),
     Director(director::DirectorSetting),
     IpvsAlone(Family),
-    /// With an interface.
+    /// With the interface name.
     Segments(Family, &'a str),
-    /// The nth of [`TIMEOUTS`].
+    /// An index into [`TIMEOUTS`].
     Timeout(usize),
     /// One of [`SYNC_DAEMONS`].
     SyncDaemon {
@@ -335,7 +339,7 @@ fn unchanged(doing: &'static str) -> impl Fn(NftError) -> DataPlaneError {
     move |error| DataPlaneError::Netlink { doing, source: io::Error::other(error) }
 }
 
-/// Several values, as a setting has them.
+/// Joins values with spaces.
 fn listed<T: ToString>(values: &BTreeSet<T>) -> String {
     values.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
 }

@@ -13,7 +13,7 @@ const MAGIC: [u8; 4] = *b"lvsb";
 const BEACON_BYTES: usize = 28;
 const UDP_HEADER_BYTES: u32 = 8;
 
-/// One director's sign of life on the sync network.
+/// A director's heartbeat on the sync network.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Beacon {
     /// The sender.
@@ -44,7 +44,7 @@ pub struct BeaconSocket {
 }
 
 impl BeaconSocket {
-    /// `index`: that of the daemon's interface.
+    /// `index` is that of the daemon's interface.
     pub fn open(daemon: &SyncDaemon, index: u32) -> io::Result<Self> {
         let socket = Socket::new(Domain::for_address(daemon.group), Type::DGRAM.cloexec().nonblocking(), Some(Protocol::UDP))?;
         socket.set_reuse_address(true)?;

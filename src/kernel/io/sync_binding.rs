@@ -1,4 +1,4 @@
-//! Detects sync daemons that outlived what they read at their start.
+//! Detects sync daemons whose interface or sysctls have changed since they started.
 //!
 //! The kernel binds a daemon to its interface's index and address once, and reads a few sysctls
 //! once. It reports none of this, so the agent records it in a file when it starts a daemon.
@@ -45,8 +45,8 @@ pub(super) struct SyncBindings<'a> {
 }
 
 impl SyncBindings<'_> {
-    /// Whether a running daemon needs a restart. Without its interface a restart would fail, and
-    /// that failure is the report of the fault.
+    /// Returns true if a running daemon needs a restart. If its interface is gone the restart
+    /// fails, which reports the fault.
     pub async fn is_outdated(&self, daemon: &SyncDaemon) -> Result<bool, DataPlaneError> {
         let recorded = durable::read(&self.record(daemon.is_master), RECORD_BYTES)?;
         let recorded: Option<Binding> = recorded.and_then(|bytes| serde_json::from_slice(&bytes).ok());
@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn vips_and_other_interfaces_are_no_sources() {
+    fn sources_exclude_vips_and_other_interfaces() {
         let listed = [
             (1, "10.0.0.11", None),
             (2, "10.9.0.1", None),

@@ -16,7 +16,7 @@ const MODPROBE_FOLDERS: [&str; 5] =
     ["/etc/modprobe.d", "/run/modprobe.d", "/usr/local/lib/modprobe.d", "/usr/lib/modprobe.d", "/lib/modprobe.d"];
 const COMMAND_LINE: &str = "/proc/cmdline";
 const MODULE: &str = "/sys/module/ip_vs";
-/// Other tasks run after this many destinations.
+/// Lines read before yielding to other tasks.
 const LINES_AT_ONCE: usize = 1000;
 
 /// The value of `conn_tab_bits` for this machine's memory.

@@ -1,4 +1,4 @@
-//! The Linux data plane on a real kernel with IPVS (see `tests/lab.rs`).
+//! Tests of the Linux data plane on a real kernel with IPVS.
 
 use super::{
     Linux,
@@ -35,13 +35,14 @@ fn restore(settings: &[Setting]) -> Vec<Step> {
 }
 
 #[tokio::test]
-async fn linux_keeps_the_contract() {
+async fn linux_passes_the_contract() {
     let Some(dir) = lab("contract") else { return };
     let before = sysctls();
     holds(&mut Linux::open(&dir).unwrap()).await;
     assert_eq!(sysctls(), before);
     assert_eq!(run("ipvsadm -Sn"), "");
-    // The size of the table of connections is fixed up to Linux 7.0, and follows their number from 7.1 on: ipvsadm says it too.
+    // The connection table has a fixed size up to Linux 7.0 and resizes from 7.1 on, so compare
+    // with ipvsadm.
     let header = run("ipvsadm -Ln");
     let said = header.lines().next().and_then(|line| line.strip_prefix("IP Virtual Server version ")).unwrap();
     let (version, size) = said.strip_suffix(')').and_then(|said| said.split_once(" (size=")).unwrap();
@@ -49,7 +50,7 @@ async fn linux_keeps_the_contract() {
 }
 
 #[tokio::test]
-async fn ipvsadm_and_the_agent_see_the_same() {
+async fn tables_match_ipvsadm() {
     let Some(dir) = lab("ipvsadm") else { return };
     let mut linux = Linux::open(&dir).unwrap();
     let udp = ServiceKey::Address { protocol: Protocol::Udp, address: vip(), port: 53 };
@@ -70,7 +71,8 @@ async fn ipvsadm_and_the_agent_see_the_same() {
     ];
     assert_eq!(saved, expected);
 
-    // The same made by ipvsadm is the same to us, so that a node with such rules is taken over without a step.
+    // The same rules made by ipvsadm must read the same, so that adopting such a node needs no
+    // step.
     let ours = look(&mut linux).await;
     run("ipvsadm -C");
     assert_eq!(*look(&mut linux).await.services, [].into());
@@ -79,7 +81,7 @@ async fn ipvsadm_and_the_agent_see_the_same() {
     }
     assert_eq!(look(&mut linux).await, ours);
 
-    // Services of other people are read as they are.
+    // Foreign services are read unchanged.
     run("ipvsadm -A -f 77 -s rr");
     run("ipvsadm -A -t 192.0.2.200:443 -s mh -b mh-port -p 600 -M 255.255.0.0");
     run("ipvsadm -a -t 192.0.2.200:443 -r 192.0.2.31:443 -m");
@@ -94,7 +96,7 @@ async fn ipvsadm_and_the_agent_see_the_same() {
 }
 
 #[tokio::test]
-async fn ipvs_is_tuned_in_the_kernel_and_gets_the_operators_values_back() {
+async fn ipvs_sysctls_are_set_and_restored() {
     let Some(dir) = lab("tuned") else { return };
     let mut linux = Linux::open(&dir).unwrap();
     look(&mut linux).await; // loads the module
@@ -107,7 +109,7 @@ async fn ipvs_is_tuned_in_the_kernel_and_gets_the_operators_values_back() {
 }
 
 #[tokio::test]
-async fn a_thousand_services_go_down_the_pipeline() {
+async fn pipelines_a_thousand_services() {
     let Some(dir) = lab("thousand") else { return };
     let mut linux = Linux::open(&dir).unwrap();
     let keys: Vec<ServiceKey> = (0..1000).map(|index| service(10_000 + index)).collect();
@@ -131,7 +133,7 @@ async fn a_thousand_services_go_down_the_pipeline() {
     let removed = BootClock.now() - begun;
     assert_eq!(*look(&mut linux).await.services, [].into());
     say(&format!(
-        "1000 services x 10 destinations: {} steps in {added:?}, read in {read:?}, quick look {quick_look:?}, removed in {removed:?}",
+        "1000 services x 10 destinations: {} steps in {added:?}, read in {read:?}, drift check {quick_look:?}, removed in {removed:?}",
         steps.len()
     ));
 }
@@ -140,7 +142,7 @@ async fn a_thousand_services_go_down_the_pipeline() {
 async fn with_large_tables(dir: &Path) -> Linux {
     let mut linux = Linux::open(dir).unwrap();
     look(&mut linux).await;
-    // ipvsadm edits directly routed servers at the service's own port alone.
+    // ipvsadm can edit a directly routed server only at the service's own port.
     let fill = |port| (21..=23).map(move |host| IpvsStep::AddDest(service(port), DestKey { port, ..dest(host) }, weight(1)));
     let add = |port| std::iter::once(IpvsStep::AddService(service(port), options(Scheduler::Sh))).chain(fill(port));
     done(&mut linux, &(10_000..10_200).flat_map(add).map(Step::Ipvs).collect::<Vec<_>>()).await;
@@ -148,7 +150,7 @@ async fn with_large_tables(dir: &Path) -> Linux {
 }
 
 #[tokio::test]
-async fn what_the_text_of_large_tables_lacks_is_found_within_ten_quick_looks() {
+async fn drift_missing_from_proc_is_found_in_ten_checks() {
     let Some(dir) = lab("slices") else { return };
     let mut linux = with_large_tables(&dir).await;
     for edit in ["-e -t 192.0.2.100:10150 -r 192.0.2.22:80 -g -w 1 -x 7", "-E -t 192.0.2.100:10199 -s sh -b sh-port"] {
@@ -167,7 +169,7 @@ async fn what_the_text_of_large_tables_lacks_is_found_within_ten_quick_looks() {
 }
 
 #[tokio::test]
-async fn a_quick_look_at_large_tables_takes_own_changes_for_known_and_reads_what_others_have_changed() {
+async fn drift_check_ignores_own_changes_and_finds_others() {
     let Some(dir) = lab("quick") else { return };
     let mut linux = with_large_tables(&dir).await;
     let mark = |family| ServiceKey::Mark { mark: 5, family };
@@ -202,7 +204,7 @@ async fn a_quick_look_at_large_tables_takes_own_changes_for_known_and_reads_what
 }
 
 #[tokio::test]
-async fn a_vip_that_is_on_lo_by_hand_is_seen_and_can_be_removed() {
+async fn manual_vip_on_lo_is_observed_and_removed() {
     let Some(dir) = lab("by-hand") else { return };
     run("ip address add 192.0.2.100/32 dev lo label lo:0");
     run("ip address add 192.0.2.77/24 dev lo");
@@ -217,13 +219,13 @@ async fn a_vip_that_is_on_lo_by_hand_is_seen_and_can_be_removed() {
     assert_eq!(run("ip -o address show dev lo to 192.0.2.100/32").lines().count(), 1);
     done(&mut linux, &[Step::Address(AddressStep::Remove(vip()))]).await;
     done(&mut linux, &restore(&ARP_SILENCE)).await;
-    assert_eq!(sysctls(), ["1", "0", "0", "0"], "the operator's own value is among the former ones");
+    assert_eq!(sysctls(), ["1", "0", "0", "0"], "the operator's value is restored");
     let left: Vec<IpAddr> = linux.observe(IpvsUse::IfLoaded).await.unwrap().lo_addresses.into_iter().collect();
     assert!(left.is_empty() && run("ip -o address show dev lo").contains("192.0.2.77/24"));
 }
 
 #[tokio::test]
-async fn an_address_that_somebody_removed_is_told_from_one_that_is_refreshed() {
+async fn refresh_reports_a_removed_address() {
     if lab("refreshed").is_none() {
         return;
     }
@@ -248,5 +250,5 @@ async fn an_address_that_somebody_removed_is_told_from_one_that_is_refreshed() {
     addresses.remove("lo", vip()).await.unwrap();
     let over = ForLease { until: BootClock.now(), ..lease };
     assert!(addresses.install_for("lo", vip(), over).await.is_err());
-    assert_eq!(run("ip -o address show dev lo to 192.0.2.100/32"), "", "nothing is put on when the lease is over");
+    assert_eq!(run("nothing is added after the lease has expired"), "", "nothing is put on when the lease is over");
 }

@@ -1,4 +1,5 @@
-//! What takes packets out of tunnels on a real server: the kernel's own tunnel devices, the agent's, and UDP ports for GUE.
+//! Tunnel decapsulation on a real server: the kernel's fallback devices, the agent's own devices,
+//! and GUE ports.
 
 use super::{
     address::{AddressError, Addresses, interface_index},
@@ -20,7 +21,7 @@ use rtnetlink::{
 };
 use std::{collections::BTreeSet, fs, io, net::IpAddr};
 
-/// The device of each kind that takes what no other tunnel does, and its module: it is there as soon as that is loaded.
+/// The fallback device of each tunnel type, and its module. Loading the module creates the device.
 const DEVICES: [(&str, InfoKind, &str); 5] = [
     ("tunl0", InfoKind::IpIp, "ipip"),
     ("gre0", InfoKind::GreTun, "ip_gre"),
@@ -31,7 +32,7 @@ const DEVICES: [(&str, InfoKind, &str); 5] = [
 
 const ABSENT: &str = "absent";
 
-/// Whether an interface is `up` or `down`, or `absent`.
+/// Returns `up`, `down` or `absent`.
 pub fn link_state(name: &str) -> &'static str {
     match flags(name) {
         None => ABSENT,
@@ -40,7 +41,7 @@ pub fn link_state(name: &str) -> &'static str {
     }
 }
 
-/// Whether no neighbour is asked for or answered by an interface, as by dummy interfaces and tunnels.
+/// Returns true for interfaces without neighbour resolution, such as dummies and tunnels.
 pub fn is_without_arp(name: &str) -> bool {
     flags(name).is_some_and(|flags| flags.contains(LinkFlags::Noarp))
 }
@@ -51,7 +52,8 @@ fn flags(name: &str) -> Option<LinkFlags> {
 }
 
 impl Addresses {
-    /// Sets an interface up or down. A tunnel device that is not there is asked for, which makes the kernel load its module.
+    /// Sets an interface up or down. Requests a missing fallback device first, which makes the
+    /// kernel load its module.
     pub async fn set_link(&self, name: &str, up: bool) -> Result<(), AddressError> {
         if link_state(name) == ABSENT
             && let Some((_, kind, _)) = DEVICES.iter().find(|(device, ..)| *device == name)
@@ -61,7 +63,7 @@ impl Addresses {
         self.raise_link(name, up).await
     }
 
-    /// Has a tunnel device of the agent's own take packets at this address, or removes it.
+    /// Creates or removes one of the agent's tunnel devices, with `at` as its local address.
     pub async fn set_own_tunnel(&self, tunnel: OwnTunnel, at: IpAddr, is_there: bool) -> Result<(), AddressError> {
         let name = tunnel.device(&at);
         if is_there {
@@ -84,7 +86,7 @@ impl Addresses {
         message.attributes = vec![LinkAttribute::IfName(name.to_owned()), LinkAttribute::LinkInfo(info)];
         let asked = self.request(RouteNetlinkMessage::NewLink(message), NLM_F_ACK | NLM_F_CREATE | NLM_F_EXCL).await;
         asked.map(|_| ()).or_else(|source| match source.raw_os_error() {
-            // Loading the module has made it.
+            // Loading the module created the device.
             Some(libc::EEXIST) if link_state(name) != ABSENT => Ok(()),
             errno => Err(refused(name, module.filter(|_| errno == Some(libc::EOPNOTSUPP)), source)),
         })
@@ -100,13 +102,14 @@ impl Addresses {
     }
 }
 
-/// The kernel module that has devices of this kind.
+/// The kernel module for this kind of device.
 fn module_of(info: &[LinkInfo]) -> Option<&'static str> {
     let is_of = |kind: &InfoKind| info.iter().any(|info| matches!(info, LinkInfo::Kind(wanted) if wanted == kind));
     DEVICES.iter().find(|(_, kind, _)| is_of(kind)).map(|(.., module)| *module)
 }
 
-/// Why there is no such device. `missing`: the module that the kernel looked for in vain (`rtnl_newlink` in net/core/rtnetlink.c).
+/// The error for a device that could not be created. `missing` is the module that the kernel failed
+/// to load (`rtnl_newlink` in net/core/rtnetlink.c).
 fn refused(name: &str, missing: Option<&'static str>, source: io::Error) -> AddressError {
     let interface = name.to_owned();
     match missing {
@@ -115,10 +118,10 @@ fn refused(name: &str, missing: Option<&'static str>, source: io::Error) -> Addr
     }
 }
 
-/// What the device is, which takes packets from everybody.
+/// The link attributes of a tunnel device that accepts packets from any remote address.
 fn own_device(tunnel: OwnTunnel, at: IpAddr) -> Vec<LinkInfo> {
     let (kind, data) = match (tunnel, at) {
-        // Its protocol is 0: either of IPv4 and IPv6.
+        // Protocol 0 accepts both IPv4 and IPv6 payloads.
         (OwnTunnel::InIpv6, _) => {
             (InfoKind::Ip6Tnl, InfoData::IpTunnel(vec![InfoIpTunnel::Local(at), InfoIpTunnel::Protocol(IpProtocol::from(0_u8))]))
         }
@@ -144,7 +147,7 @@ mod fou {
     pub const GUE: u8 = 2;
 }
 
-/// The UDP ports whose packets are taken for GUE, by family; none where the kernel does not have it loaded.
+/// The UDP ports that decapsulate GUE, by family. Empty if `fou` is not loaded.
 pub async fn gue_ports() -> Result<BTreeSet<(Family, u16)>, DataPlaneError> {
     let mut ports = BTreeSet::new();
     let mut socket = Socket::open()?;
@@ -166,7 +169,7 @@ pub async fn gue_ports() -> Result<BTreeSet<(Family, u16)>, DataPlaneError> {
     Ok(ports)
 }
 
-/// Has packets to a UDP port taken for GUE, or no more.
+/// Starts or stops GUE decapsulation on a UDP port.
 pub async fn set_gue_port(address_family: Family, port: u16, taken: bool) -> Result<(), DataPlaneError> {
     let mut socket = Socket::open()?;
     let family = find_fou(&mut socket).await?.ok_or(DataPlaneError::NoFou)?;
@@ -178,7 +181,7 @@ pub async fn set_gue_port(address_family: Family, port: u16, taken: bool) -> Res
     };
     let answer = socket.ask(&request, |_| Ok(())).await?;
     answer.map(|_| ()).map_err(|refusal| DataPlaneError::Netlink {
-        doing: "change a port for GUE",
+        doing: "change a GUE port",
         source: io::Error::from_raw_os_error(refusal.errno),
     })
 }
@@ -189,7 +192,7 @@ fn number_of(family: Family) -> u8 {
         Family::V4 => libc::AF_INET,
         Family::V6 => libc::AF_INET6,
     };
-    u8::try_from(number).expect("they are 2 and 10")
+    u8::try_from(number).expect("AF_INET and AF_INET6 fit a byte")
 }
 
 async fn find_fou(socket: &mut Socket) -> Result<Option<u16>, DataPlaneError> {
@@ -202,15 +205,15 @@ mod tests {
     use crate::{base::errors::with_sources, model::Tunnel};
 
     #[test]
-    fn a_missing_module_is_named_with_its_package() {
+    fn missing_module_error_names_the_package() {
         let source = || io::Error::from_raw_os_error(libc::EOPNOTSUPP);
         let module = module_of(&[LinkInfo::Kind(InfoKind::IpIp)]);
         let said = with_sources(&DataPlaneError::Interface(refused("tunl0", module, source())));
-        assert!(said.starts_with("cannot make interface tunl0: this kernel has no module `ipip`"), "{said}");
+        assert!(said.starts_with("cannot create interface tunl0: kernel module `ipip`"), "{said}");
         assert!(said.contains("RHEL: kernel-modules-$(uname -r)"), "{said}");
         let own = own_device(OwnTunnel::InIpv6, "2001:db8::21".parse().unwrap());
         assert_eq!(module_of(&own), Some("ip6_tunnel"));
-        assert!(DEVICES.iter().all(|(.., module)| Tunnel::MODULES.contains(module)), "`plan` warns of each");
+        assert!(DEVICES.iter().all(|(.., module)| Tunnel::MODULES.contains(module)), "`plan` must be able to warn about each module");
         assert!(matches!(refused("tunl0", None, source()), AddressError::Link { .. }));
     }
 }

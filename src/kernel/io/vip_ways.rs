@@ -1,8 +1,9 @@
-//! Routes and policy rules that come and go with VIPs, over rtnetlink.
+//! Adds and removes the routes and policy rules that follow VIPs, over rtnetlink.
 //!
-//! The kernel ends a route of the main table together with the IPv4 address that it names as its source (`fib_sync_down_addr` in
-//! net/ipv4/fib_semantics.c), unless the address is on another interface, too. Routes of IPv6 have a lifetime, like addresses. A rule has
-//! none, but concerns only packets that come from the address.
+//! The kernel removes a main-table route together with its IPv4 source address
+//! (`fib_sync_down_addr` in net/ipv4/fib_semantics.c), unless that address is also on another
+//! interface. IPv6 routes have a lifetime, like addresses. Rules have none, but match only packets
+//! from the VIP.
 
 use super::address::{AddressError, Addresses, MARK, interface_index, lifetime};
 use crate::{
@@ -20,7 +21,7 @@ use rtnetlink::{
 use std::{net::IpAddr, time::Duration};
 
 impl Addresses {
-    /// Puts a route or a rule there, or has it last for `valid_lft` again. Its address has to be there.
+    /// Adds a route or rule, or renews its lifetime. Its source address must be configured.
     pub async fn put_way(&self, way: &VipWay, valid_lft: Duration) -> Result<(), AddressError> {
         let request = match way {
             VipWay::Route { interface, route: of } => {
@@ -28,26 +29,27 @@ impl Addresses {
             }
             VipWay::Rule { from, rule: of } => RouteNetlinkMessage::NewRule(rule(*from, of)),
         };
-        // A rule could be there twice. A route cannot, and one that is there is not replaced: it may be somebody else's.
+        // Rules can be duplicated, so they need `NLM_F_EXCL`. Routes cannot, and an existing one is
+        // not replaced because it may belong to another program.
         let flags = if matches!(way, VipWay::Rule { .. }) { NLM_F_CREATE | NLM_F_EXCL } else { NLM_F_CREATE };
-        self.change_way(request, flags, &[libc::EEXIST], || format!("put {way} there")).await
+        self.change_way(request, flags, &[libc::EEXIST], || format!("add {way}")).await
     }
 
-    /// Takes it away. It is no error if it is not there.
+    /// Removes a route or rule. Succeeds if it is already gone.
     pub async fn remove_way(&self, way: &VipWay) -> Result<(), AddressError> {
         let request = match way {
             VipWay::Route { interface, route: of } => match interface_index(interface) {
                 Ok(index) => RouteNetlinkMessage::DelRoute(route(index, of, None)),
-                // Its routes went with the interface.
+                // The routes were removed with the interface.
                 Err(AddressError::NoInterface { .. }) => return Ok(()),
                 Err(other) => return Err(other),
             },
             VipWay::Rule { from, rule: of } => RouteNetlinkMessage::DelRule(rule(*from, of)),
         };
-        self.change_way(request, 0, &[libc::ESRCH, libc::ENOENT], || format!("take {way} away")).await
+        self.change_way(request, 0, &[libc::ESRCH, libc::ENOENT], || format!("remove {way}")).await
     }
 
-    /// Takes away the routes and rules that an earlier run has left.
+    /// Removes the routes and rules left by a previous run.
     pub async fn remove_left_ways(&self) -> Result<(), AddressError> {
         for family in [AddressFamily::Inet, AddressFamily::Inet6] {
             let (mut rules, mut routes) = (RuleMessage::default(), RouteMessage::default());
@@ -61,7 +63,7 @@ impl Addresses {
                     RouteNetlinkMessage::NewRoute(route) if is_route_of_vips(&route) => RouteNetlinkMessage::DelRoute(route),
                     _ => continue,
                 };
-                let what = || "take a route or policy rule of an earlier run away".to_owned();
+                let what = || "remove a route or policy rule left by a previous run".to_owned();
                 self.change_way(request, 0, &[libc::ESRCH, libc::ENOENT], what).await?;
             }
         }
@@ -76,7 +78,7 @@ impl Addresses {
         }
     }
 
-    /// `fine`: error numbers that say that nothing is left to do.
+    /// Sends a change. The error numbers in `ignored` mean that it is already in effect.
     async fn change_way(
         &self,
         request: RouteNetlinkMessage,
@@ -104,7 +106,7 @@ pub(super) fn address(address: IpAddr) -> RouteAddress {
     }
 }
 
-/// `lasts`: for how long an IPv6 route is to be there, if it is to be put there.
+/// `expires_in` is the lifetime of an IPv6 route that is being added.
 fn route(interface: u32, VipRoute { to, via, source, metric, .. }: &VipRoute, lasts: Option<Duration>) -> RouteMessage {
     let mut message = RouteMessage::default();
     message.header.address_family = family(to.address);
@@ -119,7 +121,7 @@ fn route(interface: u32, VipRoute { to, via, source, metric, .. }: &VipRoute, la
         RouteAttribute::Oif(interface),
     ];
     if let Some(via) = via {
-        // A VIP brings no network along in which the next hop could be found.
+        // A VIP is a host address, so there may be no subnet that contains the next hop.
         message.header.flags = RouteFlags::Onlink;
         message.attributes.push(RouteAttribute::Gateway(address(*via)));
     }
@@ -150,12 +152,12 @@ fn rule(from: IpAddr, VipRule { to, table, priority }: &VipRule) -> RuleMessage 
     message
 }
 
-/// Whether a route is made by [`route`]. Those for the answers of real servers are in tables of their own.
+/// Returns true for routes built by [`route`]. NAT reply routes are in their own tables.
 fn is_route_of_vips(RouteMessage { header, .. }: &RouteMessage) -> bool {
     header.protocol == RouteProtocol::from(MARK) && header.table == RouteHeader::RT_TABLE_MAIN
 }
 
-/// Whether a rule is made by [`rule`]. Those for the answers of real servers name ports.
+/// Returns true for rules built by [`rule`]. NAT reply rules with the same protocol match ports.
 fn is_of_vips(message: &RuleMessage) -> bool {
     let (mut is_ours, mut has_ports) = (false, false);
     for attribute in &message.attributes {

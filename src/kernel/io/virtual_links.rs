@@ -1,4 +1,5 @@
-//! Links over an interface that have a virtual router's Ethernet address (RFC 9568 §7.3): macvlans, which the guard makes for VIPs and deletes after them.
+//! Macvlan links that carry a virtual router's MAC address (RFC 9568 §7.3). The guard creates and
+//! deletes them along with their VIPs.
 
 use super::address::{AddressError, Addresses, interface_index};
 use crate::model::Mac;
@@ -11,54 +12,51 @@ use rtnetlink::{
 };
 use std::{fs, io};
 
-/// What the names of these links begin with, for IPv4 and for IPv6.
+/// Link name prefixes for IPv4 and IPv6.
 const PREFIXES: [&str; 2] = ["vip4-", "vip6-"];
-/// Where the kernel shows all links.
 const LINKS: &str = "/sys/class/net";
-/// How it shows the Ethernet addresses of virtual routers.
+/// The prefix of virtual router MAC addresses, as sysfs prints it.
 const ROUTERS: &str = "00:00:5e:00:0";
 
-/// What they need, below `/proc/sys/net`. They answer for their own addresses alone, wherever the way back leads: the routes are the interface's.
+/// Sysctls for every link, under `/proc/sys/net`. A link replies to ARP only for its own addresses,
+/// and ignores the return route, which goes through the parent interface.
 const NEEDS: [(&str, &str, &str); 3] = [("ipv4", "arp_ignore", "1"), ("ipv4", "arp_filter", "0"), ("ipv4", "rp_filter", "2")];
-/// One for IPv4 says nothing by IPv6.
+/// An IPv4 link must not send any IPv6.
 const NEEDS_OF_IPV4: &[(&str, &str, &str)] = &[("ipv6", "disable_ipv6", "1")];
-/// One for IPv6 has the VIPs and no other address (RFC 9568 §7.4), and takes no routes from routers.
+/// An IPv6 link has no address besides the VIPs (RFC 9568 §7.4), and ignores router advertisements.
 const NEEDS_OF_IPV6: &[(&str, &str, &str)] =
     &[("ipv6", "disable_ipv6", "0"), ("ipv6", "addr_gen_mode", "1"), ("ipv6", "accept_ra", "0")];
 
-/// Whether it is a virtual router's for IPv4.
+/// Returns true for the MAC address of an IPv4 virtual router.
 fn is_of_ipv4(mac: Mac) -> bool {
     mac.0[4] == 1
 }
 
-/// The name of the link with this Ethernet address over the interface with that index. A name has 15 bytes at most, so the index is hexadecimal.
+/// The name of the link for `mac` on parent interface `index`. The index is hexadecimal to fit the
+/// limit of 15 bytes.
 fn name_of(mac: Mac, index: u32) -> String {
     format!("{}{}-{index:x}", PREFIXES[usize::from(!is_of_ipv4(mac))], mac.0[5])
 }
 
-/// The index of the interface that such a link is over; `None`: it is another kind of interface.
+/// The parent interface's index, or `None` if `name` is not one of these links.
 pub fn below(name: &str) -> Option<u32> {
     let (vrid, index) = PREFIXES.iter().find_map(|prefix| name.strip_prefix(prefix))?.split_once('-')?;
     vrid.parse::<u8>().ok()?;
     u32::from_str_radix(index, 16).ok()
 }
 
-/// What the link over `interface` is called, there or not.
-///
-/// # Errors
-/// There is no such interface.
+/// The name of the link on `interface`, whether or not the link exists.
 pub fn virtual_link(interface: &str, mac: Mac) -> Result<String, AddressError> {
     interface_index(interface).map(|index| name_of(mac, index))
 }
 
 impl Addresses {
-    /// Makes the link over `interface`, or what it lacks. Returns its name.
+    /// Creates or repairs the link on `interface`, and returns its name. On error the link does not
+    /// exist.
     ///
-    /// It is a bridged one. A private one takes all that other machines send to many from its Ethernet address, so that the interface would not hear the
-    /// advertisements of a keepalived with `use_vmac` (`macvlan_handle_frame` in drivers/net/macvlan.c).
-    ///
-    /// # Errors
-    /// The kernel's; then it is not there.
+    /// The link is in bridge mode. In private mode it would consume all multicast that other hosts
+    /// send from the same MAC address, so the parent would miss the advertisements of a keepalived
+    /// with `use_vmac` (`macvlan_handle_frame` in drivers/net/macvlan.c).
     pub async fn make_virtual_link(&self, interface: &str, mac: Mac) -> Result<String, AddressError> {
         let refused = |source| AddressError::VirtualLink { interface: interface.to_owned(), mac, source };
         let index = interface_index(interface)?;
@@ -77,7 +75,7 @@ impl Addresses {
             Err(error) if error.raw_os_error() != Some(libc::EEXIST) => return Err(refused(error)),
             Ok(_) | Err(_) => {}
         }
-        // While it is down, it answers nobody.
+        // Set the sysctls while the link is still down and silent.
         let is_up = match prepare(&name, mac) {
             Ok(()) => self.set_link(&name, true).await,
             Err(error) => Err(refused(error)),
@@ -92,7 +90,7 @@ impl Addresses {
         Ok(name)
     }
 
-    /// Deletes a link, with all that is on it. It is no error if it is not there.
+    /// Deletes a link and its addresses. Succeeds if it is already gone.
     pub async fn delete_virtual_link(&self, name: &str) -> Result<(), AddressError> {
         let mut message = LinkMessage::default();
         message.header.index = match interface_index(name) {
@@ -107,7 +105,7 @@ impl Addresses {
         }
     }
 
-    /// Deletes those that an earlier run has left.
+    /// Deletes the links left by a previous run.
     pub async fn delete_left_virtual_links(&self) -> Result<(), AddressError> {
         let links = fs::read_dir(LINKS).into_iter().flatten().flatten().filter_map(|link| link.file_name().into_string().ok());
         let has_its_mac =
@@ -137,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_link_is_known_by_its_name_and_so_is_the_interface_below() {
+    fn link_name_encodes_the_parent_index() {
         let names = [1, 2].map(|family| name_of(Mac([0, 0, 0x5e, 0, family, 255]), 0x00ff_ffff));
         assert_eq!(names, ["vip4-255-ffffff", "vip6-255-ffffff"]);
         assert!(names.iter().all(|name| name.len() <= 15 && below(name) == Some(0x00ff_ffff)));
@@ -147,7 +145,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_that_is_not_there_is_well_deleted_and_none_is_made_over_nothing() {
+    async fn missing_link_deletes_fine_and_missing_parent_fails() {
         let addresses = Addresses::open().unwrap();
         addresses.delete_virtual_link("vip4-51-ffffff").await.unwrap();
         let refused = addresses.make_virtual_link("no-such-if", Mac([0, 0, 0x5e, 0, 1, 51])).await.unwrap_err();

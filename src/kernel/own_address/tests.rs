@@ -1,4 +1,4 @@
-//! Which address is chosen on which machine.
+//! Tests of address selection.
 
 use super::*;
 
@@ -6,7 +6,7 @@ fn ip(text: &str) -> IpAddr {
     text.parse().unwrap()
 }
 
-/// An address as `ip address` shows it: `eth0 10.0.0.11/24`.
+/// Parses an address such as `eth0 10.0.0.11/24`.
 fn has(text: &str, good_for: AddressUse) -> HostAddress {
     let (interface, address) = text.split_once(' ').unwrap();
     let (address, prefix) = address.split_once('/').unwrap();
@@ -24,7 +24,6 @@ fn own(text: &str) -> HostAddress {
     has(text, AddressUse::Own)
 }
 
-/// A default route: `eth0 100`, with the gateway if there is one.
 fn route(interface: &str, metric: u32, gateway: Option<&str>) -> DefaultRoute {
     DefaultRoute { family: Family::V4, metric, interface: interface.to_owned(), gateway: gateway.map(ip), source: None }
 }
@@ -38,7 +37,7 @@ fn wanted(address: Option<&str>, interface: Option<&str>) -> WantedAddress {
     WantedAddress { address: address.map(ip), interface: interface.map(str::to_owned), ..WantedAddress::default() }
 }
 
-/// Address, interface and origin of what is chosen, and how many warnings.
+/// Formats the chosen address, interface, origin and number of warnings.
 fn chosen(network: &HostNetwork, wanted: &WantedAddress) -> Result<String, String> {
     choose(network, wanted)
         .map(|chosen| {
@@ -54,7 +53,7 @@ fn plain(network: &HostNetwork) -> Result<String, String> {
 }
 
 #[test]
-fn the_default_route_of_the_lowest_metric_decides() {
+fn default_route_with_lowest_metric_wins() {
     let addresses = || vec![own("eth1 192.168.1.5/24"), own("eth0 10.0.0.11/24")];
     let two = machine(addresses(), vec![route("eth1", 200, None), route("eth0", 100, None)]);
     assert_eq!(plain(&two), Ok("10.0.0.11 eth0 default-route 0".to_owned()));
@@ -62,11 +61,11 @@ fn the_default_route_of_the_lowest_metric_decides() {
     assert_eq!(plain(&machine(addresses(), vec![preferred])), Ok("192.168.1.5 eth1 default-route 0".to_owned()));
     let equal = machine(addresses(), vec![route("eth1", 100, None), route("eth0", 100, None)]);
     let refused = choose(&equal, &WantedAddress::default()).unwrap_err();
-    assert_eq!((refused.why.as_str(), refused.candidates.len()), ("the default route has several ways: over eth0 and eth1", 2));
+    assert_eq!((refused.why.as_str(), refused.candidates.len()), ("the default route uses several interfaces: eth0 and eth1", 2));
 }
 
 #[test]
-fn of_several_addresses_the_one_beside_the_gateway_is_taken_and_no_secondary_or_host_address_of_others() {
+fn prefers_primary_address_in_the_gateway_subnet() {
     let secondary = HostAddress { secondary: true, ..own("eth0 10.0.0.12/24") };
     let addresses = vec![own("eth0 10.0.0.200/32"), secondary, own("eth0 172.16.0.9/16"), own("eth0 10.0.0.11/24")];
     let beside = machine(addresses.clone(), vec![route("eth0", 0, Some("10.0.0.1"))]);
@@ -86,9 +85,9 @@ fn a_vip_is_never_chosen() {
     assert_eq!(plain(&own_too), Ok("10.0.0.11 eth0 default-route 0".to_owned()));
     assert_eq!(chosen(&own_too, &wanted(None, Some("eth0"))), Ok("10.0.0.11 eth0 interface 0".to_owned()));
     let only_vips = machine(vec![vip(), leased(), silent()], vec![route("eth0", 0, None)]);
-    assert!(plain(&only_vips).unwrap_err().contains("no IPv4 address of its own"));
+    assert!(plain(&only_vips).unwrap_err().contains("no usable IPv4 address"));
     let nothing = plain(&machine(vec![vip(), leased(), silent()], Vec::new())).unwrap_err();
-    assert!(nothing.contains("no IPv4 or IPv6 address that other"), "{nothing}");
+    assert!(nothing.contains("no usable IPv4 or IPv6 address"), "{nothing}");
     assert!(chosen(&only_vips, &wanted(Some("10.0.0.100"), None)).unwrap_err().contains("is a VIP"));
     assert!(chosen(&only_vips, &wanted(Some("10.0.0.102"), None)).unwrap_err().contains("is on lo"));
     let given = choose(&only_vips, &wanted(Some("10.0.0.101"), None)).unwrap();
@@ -96,35 +95,35 @@ fn a_vip_is_never_chosen() {
 }
 
 #[test]
-fn without_a_default_route_an_address_is_taken_if_it_is_the_only_one() {
+fn only_address_is_used_without_a_default_route() {
     let one = machine(vec![has("lo 127.0.0.1/8", AddressUse::Loopback), own("eth1 10.0.0.11/24")], Vec::new());
     assert_eq!(plain(&one), Ok("10.0.0.11 eth1 only-address 0".to_owned()));
     let refused =
         choose(&machine(vec![own("eth0 10.0.0.11/24"), own("eth1 10.1.0.11/24")], Vec::new()), &WantedAddress::default());
     let refused = refused.unwrap_err();
-    assert!(refused.why.contains("no default route, but several"), "{refused}");
+    assert!(refused.why.contains("several addresses and no default route"), "{refused}");
     let candidates: Vec<String> = refused.candidates.iter().map(|found| found.address.to_string()).collect();
     assert_eq!(candidates, ["10.0.0.11", "10.1.0.11"]);
 }
 
 #[test]
-fn a_given_address_finds_its_interface_or_is_waited_for() {
+fn given_address_finds_its_interface_or_warns() {
     let network = machine(vec![own("eth0 10.0.0.11/24"), has("eth1 10.8.0.1/32", AddressUse::PointToPoint)], Vec::new());
     assert_eq!(chosen(&network, &wanted(Some("10.0.0.11"), None)), Ok("10.0.0.11 eth0 given 0".to_owned()));
     assert_eq!(chosen(&network, &wanted(Some("10.0.0.99"), None)), Ok("10.0.0.99 none given 1".to_owned()));
     assert_eq!(chosen(&network, &wanted(Some("10.8.0.1"), None)), Ok("10.8.0.1 eth1 given 1".to_owned()));
     for nowhere in ["127.0.0.1", "169.254.7.7"] {
-        assert!(chosen(&network, &wanted(Some(nowhere), None)).unwrap_err().contains("does not reach other machines"));
+        assert!(chosen(&network, &wanted(Some(nowhere), None)).unwrap_err().contains("is not reachable from other machines"));
     }
 }
 
 #[test]
-fn a_given_interface_is_where_the_address_is_unless_it_is_for_vips() {
+fn given_interface_must_match_unless_it_is_for_vips() {
     let network = machine(vec![own("eth0 10.0.0.11/24"), own("eth1 10.1.0.11/24")], vec![route("eth0", 0, None)]);
     assert_eq!(chosen(&network, &wanted(None, Some("eth1"))), Ok("10.1.0.11 eth1 interface 0".to_owned()));
-    assert!(chosen(&network, &wanted(None, Some("lo"))).unwrap_err().contains("lo has no IPv4 or IPv6 address of its own"));
+    assert!(chosen(&network, &wanted(None, Some("lo"))).unwrap_err().contains("lo has no usable IPv4 or IPv6 address"));
     let missing = chosen(&network, &wanted(None, Some("ens3"))).unwrap_err();
-    assert_eq!(missing, "there is no interface ens3 on this machine; it has eth0, eth1");
+    assert_eq!(missing, "interface ens3 does not exist on this machine; it has eth0, eth1");
     let elsewhere = wanted(Some("10.0.0.11"), Some("eth1"));
     assert!(chosen(&network, &elsewhere).unwrap_err().contains("is on eth0, not on eth1"));
     let of_vips = WantedAddress { interface_of_vips: true, ..elsewhere };
@@ -134,7 +133,7 @@ fn a_given_interface_is_where_the_address_is_unless_it_is_for_vips() {
 }
 
 #[test]
-fn an_address_of_ipv6_is_taken_where_ipv4_leads_nowhere_or_the_cluster_has_them() {
+fn ipv6_is_used_without_an_ipv4_route_or_on_request() {
     let from_router = HostAddress { is_leased: true, ..own("eth0 2001:db8::5054:ff:fe00:11/64") };
     let temporary = HostAddress { secondary: true, ..own("eth0 2001:db8::beef/64") };
     let six = || {
@@ -143,13 +142,13 @@ fn an_address_of_ipv6_is_taken_where_ipv4_leads_nowhere_or_the_cluster_has_them(
     let way_out = DefaultRoute { family: Family::V6, ..route("eth0", 1024, Some("fe80::1")) };
     let of_containers = own("eth1 172.17.0.1/16");
     let only_six = machine([six(), vec![of_containers]].concat(), vec![way_out.clone()]);
-    assert_eq!(plain(&only_six), Ok("2001:db8::11 eth0 default-route 0".to_owned()), "the one that somebody has set");
+    assert_eq!(plain(&only_six), Ok("2001:db8::11 eth0 default-route 0".to_owned()), "the static address wins");
     assert_eq!(chosen(&only_six, &wanted(None, Some("eth0"))), Ok("2001:db8::11 eth0 interface 0".to_owned()));
     let by_global = machine(six(), vec![DefaultRoute { gateway: Some(ip("2001:db8::1")), ..way_out.clone() }]);
     assert_eq!(
         plain(&by_global),
         Ok("2001:db8::11 eth0 default-route 0".to_owned()),
-        "also where a router's own is of that network"
+        "also when the gateway is in that subnet"
     );
     let advertised = machine(vec![from_router.clone()], vec![way_out.clone()]);
     assert_eq!(plain(&advertised), Ok("2001:db8::5054:ff:fe00:11 eth0 default-route 0".to_owned()));
@@ -160,13 +159,13 @@ fn an_address_of_ipv6_is_taken_where_ipv4_leads_nowhere_or_the_cluster_has_them(
     let of_seeds = WantedAddress { family: Some(Family::V6), ..WantedAddress::default() };
     assert_eq!(chosen(&both, &of_seeds), Ok("2001:db8::11 eth0 default-route 0".to_owned()));
     let only_four = machine(vec![own("eth0 10.0.0.11/24")], vec![route("eth0", 100, None)]);
-    assert!(chosen(&only_four, &of_seeds).unwrap_err().contains("no IPv6 address that other machines reach"));
-    assert!(chosen(&both, &wanted(Some("fe80::11"), None)).unwrap_err().contains("does not reach other machines"));
+    assert!(chosen(&only_four, &of_seeds).unwrap_err().contains("no usable IPv6 address"));
+    assert!(chosen(&both, &wanted(Some("fe80::11"), None)).unwrap_err().contains("is not reachable from other machines"));
 }
 
 proptest::proptest! {
     #[test]
-    fn what_is_chosen_without_being_given_is_the_machines_own(
+    fn automatic_choice_is_always_an_own_address(
         kinds in proptest::collection::vec((0u8..6, 0u8..2, 8u8..=32), 0..6),
         routes in proptest::collection::vec((0u8..2, 0u32..3), 0..4),
     ) {

@@ -1,4 +1,4 @@
-//! Settings by which a director serves its own programs, and servers in a VRF. Pure.
+//! Settings that let a director serve its own programs and reach servers in a VRF. No I/O.
 
 use super::Setting;
 use crate::{

@@ -1,4 +1,4 @@
-//! Which values have a setting's effect, and which settings a tunnel needs.
+//! Tests of acceptable values and of the settings that tunnels need.
 
 use super::*;
 
@@ -8,13 +8,13 @@ fn holds(settings: &[Setting], present: &[(&str, i64)]) -> Vec<bool> {
 }
 
 #[test]
-fn stricter_values_keep_silence_and_leaky_ones_do_not() {
+fn stricter_arp_ignore_values_are_accepted() {
     let ignore = |value| holds(&ARP_SILENCE[..1], &[("net/ipv4/conf/all/arp_ignore", value)]);
     assert_eq!([0, 1, 2, 3, 8].map(ignore), [false, true, true, false, true].map(|held| vec![held]));
 }
 
 #[test]
-fn with_connection_tracking_reused_ports_are_left_to_the_server_they_were_with() {
+fn conn_reuse_mode_is_skipped_with_conntrack() {
     let reuse = |value, conntrack| {
         holds(&RESCHEDULING[1..], &[("net/ipv4/vs/conn_reuse_mode", value), ("net/ipv4/vs/conntrack", conntrack)])
     };
@@ -23,7 +23,7 @@ fn with_connection_tracking_reused_ports_are_left_to_the_server_they_were_with()
 }
 
 #[test]
-fn what_the_kernel_makes_of_a_chosen_value_is_no_drift() {
+fn kernel_normalised_values_are_not_drift() {
     let holds = |name: &str, chosen_value: &str, present: &str| {
         let setting = chosen(name, chosen_value);
         setting.is_in_force(&[(setting.name.to_string(), present.to_owned())].into())
@@ -47,7 +47,7 @@ fn what_the_kernel_makes_of_a_chosen_value_is_no_drift() {
 }
 
 #[test]
-fn a_kernel_does_without_a_sysctl_that_it_lacks_but_not_without_a_timeout() {
+fn missing_sysctl_is_skipped_but_timeout_is_required() {
     let holds = |name| chosen(name, "1").is_in_force(&BTreeMap::new());
     assert_eq!((holds("of_a_newer_kernel"), holds("tcp_timeout")), (true, false));
 }
@@ -65,7 +65,7 @@ fn nat_forwards_without_redirects() {
 }
 
 #[test]
-fn what_the_kernels_own_devices_do_not_take_has_one_at_the_servers_address() {
+fn own_tunnel_device_is_used_where_no_fallback_fits() {
     let gue = Tunnel::Gue { port: 6080, checksum: TunnelChecksum::None };
     let names = |tunnel, at: &str, inner| -> Vec<String> {
         let settings = decapsulating(tunnel, &at.parse().unwrap(), inner);

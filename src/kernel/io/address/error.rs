@@ -1,92 +1,70 @@
-//! Why addresses, links and routes could not be read or changed.
+//! Errors from reading or changing addresses, links and routes.
 
 use crate::model::{Mac, network::MODULE_PACKAGES};
 use std::io;
 
-/// Why addresses could not be read or changed.
+/// An rtnetlink operation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum AddressError {
-    /// No netlink socket.
     #[error("cannot open a netlink socket: lvs-agent needs CAP_NET_ADMIN, run it as root")]
     Open(#[source] io::Error),
-    /// The interface is not there.
-    #[error("there is no interface `{interface}`: compare with `ip link`, and correct the VIP group's interface")]
+    #[error("interface `{interface}` does not exist: check `ip link` and correct the VIP group's interface")]
     NoInterface {
-        /// Its name.
         interface: String,
-        /// What the kernel said.
         source: io::Error,
     },
-    /// The kernel refused.
-    #[error("cannot {what}: see `ip address show dev {interface}`, and whether lvs-agent has CAP_NET_ADMIN")]
+    #[error("cannot {what}: check `ip address show dev {interface}` and that lvs-agent has CAP_NET_ADMIN")]
     Kernel {
-        /// What was asked, for example `put 192.0.2.10 on eth0`.
+        /// The operation, such as `add 192.0.2.10 to eth0`.
         what: String,
-        /// The interface.
         interface: String,
-        /// What the kernel said.
         source: io::Error,
     },
-    /// The addresses could not be read.
     #[error("cannot list the addresses of this machine")]
     List(#[source] io::Error),
-    /// The interfaces could not be read.
     #[error("cannot list the network interfaces of this machine")]
     Interfaces(#[source] io::Error),
-    /// The routes could not be read.
     #[error("cannot list the routes of this machine")]
     Routes(#[source] io::Error),
-    /// A neighbour could not be asked for.
-    #[error("cannot ask the kernel for a neighbour's Ethernet address")]
+    #[error("cannot look up a neighbour's MAC address")]
     Neighbour(#[source] io::Error),
     /// An interface could not be set up or down.
     #[error("cannot change interface {interface}")]
     Link {
-        /// Its name.
         interface: String,
-        /// What the kernel said.
         source: io::Error,
     },
-    /// The kernel knows no interfaces of that kind.
+    /// The kernel does not support this kind of interface.
     #[error(
-        "cannot make interface {interface}: this kernel has no module `{module}`, and could not load it; install the kernel's modules ({packages})",
+        "cannot create interface {interface}: kernel module `{module}` could not be loaded; install the kernel modules ({packages})",
         packages = MODULE_PACKAGES
     )]
     NoModule {
-        /// Its name.
         interface: String,
-        /// What is missing.
         module: &'static str,
-        /// What the kernel said.
         source: io::Error,
     },
-    /// There can be no link for a virtual router's Ethernet address.
+    /// The macvlan link for a virtual router's MAC address could not be created.
     #[error(
-        "cannot have the MAC address {mac} over {interface}: the kernel needs its module macvlan, the interface must be no port of a bridge or bond, and no other program may have that address there, such as keepalived"
+        "cannot use MAC address {mac} on {interface}: this needs the macvlan kernel module, an interface that is not a bridge or bond port, and no other program (such as keepalived) using that address"
     )]
     VirtualLink {
-        /// The interface.
         interface: String,
-        /// The Ethernet address.
         mac: Mac,
-        /// What the kernel said.
         source: io::Error,
     },
-    /// A route or a rule that comes and goes with a VIP could not be changed.
+    /// A route or rule that follows a VIP could not be changed.
     #[error("cannot {what}: see `ip rule` and `ip route show proto 76`")]
     Way {
-        /// What was asked.
         what: String,
-        /// What the kernel said.
         source: io::Error,
     },
-    /// A route could not be changed.
     #[error("cannot change a route: see `ip rule` and `ip route show table all proto 76`")]
     ChangeRoute(#[source] io::Error),
 }
 
 impl AddressError {
-    /// Whether the lease was over before all was asked of the kernel that was to be.
+    /// Returns true if the lease expired before all requests were sent.
     pub fn is_lapsed(&self) -> bool {
         matches!(self, AddressError::Kernel { source, .. } if source.kind() == io::ErrorKind::Interrupted)
     }

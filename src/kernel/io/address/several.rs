@@ -1,14 +1,16 @@
-//! Several addresses at once: with the kernel's answers to all of them on the way, many take little longer than one.
+//! Batch address operations. Requests are pipelined, so many take little longer than one.
 
 use super::{AddressError, Addresses, ForLease};
 use futures_util::StreamExt as _;
 use std::net::IpAddr;
 
-/// The kernel's answers to so many requests fit the socket's receive buffer (212,992 bytes, net.core.rmem_default) many times.
+/// The responses to this many requests easily fit the default receive buffer of 212,992 bytes
+/// (`net.core.rmem_default`).
 const REQUESTS_AT_A_TIME: usize = 32;
 impl Addresses {
-    /// Refreshes all of `kept` for a lease, several at a time, and puts on all of `new`, one after the other: where the kernel keeps one waiting beyond the end of the
-    /// lease, the next is not asked for. Tries all otherwise, whatever becomes of one; returns which of `kept` were not there, and an error, if there was any.
+    /// Refreshes `kept` concurrently, then adds `new` one at a time, so that none is requested
+    /// after a stall has outlasted the lease. Continues after errors. Returns the entries of `kept`
+    /// that were missing, and the last error.
     pub async fn put_all_for<'a>(
         &self,
         kept: impl IntoIterator<Item = (&'a str, IpAddr)>,
@@ -35,7 +37,7 @@ impl Addresses {
         (missing, failed)
     }
 
-    /// Removes all of them, several at a time so that many take little longer than one. Tries all, whatever becomes of one; an error, if there was any.
+    /// Removes the addresses concurrently. Tries all of them and returns the first error.
     pub async fn remove_all(&self, places: impl IntoIterator<Item = (&str, IpAddr)>) -> Result<(), AddressError> {
         let removals = places.into_iter().map(|(interface, address)| self.remove(interface, address));
         let results: Vec<_> = futures_util::stream::iter(removals).buffer_unordered(REQUESTS_AT_A_TIME).collect().await;

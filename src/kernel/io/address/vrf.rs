@@ -85,7 +85,7 @@ impl Addresses {
     pub async fn set_vrf_networks(&self, family: Family, networks: &BTreeSet<VrfNetwork>) -> Result<(), AddressError> {
         let is_stale = |rule: &RuleMessage| network_of(rule).map_or(networks.is_empty(), |found| !networks.contains(&found));
         let mut stale: Vec<RuleMessage> = self.vrf_rules(family).await?.into_iter().filter(is_stale).collect();
-        // Programs skip the lookups for as long as there are any.
+        // Remove the lookups first: the skip rule must stay for as long as any exists.
         stale.sort_by_key(|rule| rule.header.action != RuleAction::ToTable);
         for rule in stale {
             self.request(RouteNetlinkMessage::DelRule(rule), 0).await.map_err(AddressError::ChangeRoute)?;

@@ -1,6 +1,8 @@
-//! What rtnetlink says of interfaces and addresses, as bytes (`include/uapi/linux/rtnetlink.h`, `if_link.h`, `if_addr.h`). Pure.
+//! Parses rtnetlink link and address messages (`include/uapi/linux/rtnetlink.h`, `if_link.h`,
+//! `if_addr.h`).
 //!
-//! Read by hand, and only what is needed: a decoder of everything refuses whole messages for a kind of interface that it does not know.
+//! Only the needed fields are parsed. A full decoder rejects whole messages about unknown kinds of
+//! interface.
 
 use super::{Change, LinkState};
 use crate::kernel::{
@@ -17,7 +19,7 @@ const RTM_NEWADDR: u16 = 20;
 const RTM_DELADDR: u16 = 21;
 pub(super) const RTM_GETADDR: u16 = 22;
 
-/// Bytes of `struct ifinfomsg`, and of `struct ifaddrmsg`.
+/// Sizes of `struct ifinfomsg` and `struct ifaddrmsg`.
 const LINK_HEADER_BYTES: usize = 16;
 const ADDRESS_HEADER_BYTES: usize = 8;
 
@@ -28,7 +30,7 @@ const IFLA_ALT_IFNAME: u16 = 53;
 const IFA_ADDRESS: u16 = 1;
 const IFA_LOCAL: u16 = 2;
 
-/// No statistics in the answers (`RTEXT_FILTER_SKIP_STATS`).
+/// Omits statistics from responses (`RTEXT_FILTER_SKIP_STATS`).
 const SKIP_STATS: u32 = 1 << 3;
 
 const IFF_UP: u32 = 1;
@@ -48,12 +50,12 @@ pub(super) fn list(kind: u16) -> Vec<u8> {
     let mut bytes = length.to_ne_bytes().to_vec();
     bytes.extend(kind.to_ne_bytes());
     bytes.extend((NLM_F_REQUEST | NLM_F_DUMP).to_ne_bytes());
-    bytes.extend([0; 8]); // sequence number and port: one request a socket
+    bytes.extend([0; 8]); // sequence number and port: one request per socket
     bytes.extend(payload);
     bytes
 }
 
-/// What a message says; `None` where it is about something else.
+/// Parses a message. Returns `None` if it is not about a link or an address.
 pub(super) fn change(frame: &Frame<'_>) -> Result<Option<Change>, DataPlaneError> {
     match frame.kind {
         RTM_NEWLINK | RTM_DELLINK => link(frame.payload, frame.kind == RTM_DELLINK),
@@ -62,12 +64,13 @@ pub(super) fn change(frame: &Frame<'_>) -> Result<Option<Change>, DataPlaneError
     }
 }
 
-const SHORT: DataPlaneError = DataPlaneError::Malformed("a message about an interface or address is too short");
+const SHORT: DataPlaneError = DataPlaneError::Malformed("truncated link or address message");
 
 fn link(payload: &[u8], gone: bool) -> Result<Option<Change>, DataPlaneError> {
     let (family, index, flags) =
         (payload.first().ok_or(SHORT)?, u32_at(payload, 4).ok_or(SHORT)?, u32_at(payload, 8).ok_or(SHORT)?);
-    // A bridge tells of its ports by the same messages (family AF_BRIDGE): a port that leaves it is still there.
+    // Bridges report their ports with the same messages (family AF_BRIDGE). A port that leaves a
+    // bridge still exists.
     if *family != 0 {
         return Ok(None);
     }
@@ -92,7 +95,7 @@ fn link(payload: &[u8], gone: bool) -> Result<Option<Change>, DataPlaneError> {
     Ok(Some(Change::Link { index, name, other_names, state: state(flags), has_arp: flags & IFF_NOARP == 0 }))
 }
 
-/// `IFF_RUNNING` is RFC 2863's operational state, where that is known: up, or not said.
+/// `IFF_RUNNING` means that the RFC 2863 operational state is up or unknown.
 fn state(flags: u32) -> LinkState {
     if flags & IFF_UP == 0 {
         LinkState::SetDown
@@ -154,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn an_interface_is_up_only_with_all_three_flags_and_has_all_its_names() {
+    fn link_is_up_only_with_all_three_flags() {
         let properties = attributes(&[(IFLA_ALT_IFNAME, b"uplink\0"), (IFLA_ALT_IFNAME, b"enp3s0f1\0")]);
         for (flags, state) in [
             (IFF_UP | IFF_RUNNING | IFF_LOWER_UP, LinkState::Up),
@@ -171,14 +174,14 @@ mod tests {
     }
 
     #[test]
-    fn a_port_that_leaves_a_bridge_is_not_gone() {
+    fn bridge_port_removal_is_ignored() {
         let name: &[(u16, &[u8])] = &[(IFLA_IFNAME, b"eth1\0")];
         assert_eq!(read(RTM_DELLINK, &a_link(7, IFF_UP, name)).unwrap(), None);
         assert_eq!(read(RTM_DELLINK, &a_link(0, IFF_UP, name)).unwrap(), Some(Change::LinkGone { index: 7 }));
     }
 
     #[test]
-    fn an_address_is_the_local_one_and_the_only_one_where_there_is_one() {
+    fn local_address_is_preferred_over_peer() {
         let header = |prefix| [&[2, prefix, 0, 0][..], &3_u32.to_ne_bytes()].concat();
         let both = [header(24), attributes(&[(IFA_ADDRESS, &[10, 0, 0, 1]), (IFA_LOCAL, &[10, 0, 0, 2])])].concat();
         let told =
@@ -189,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_is_an_error_and_what_is_about_something_else_is_nothing() {
+    fn truncated_messages_fail_and_unrelated_ones_are_ignored() {
         assert!(read(RTM_NEWLINK, &[0; 9]).is_err());
         assert!(read(RTM_NEWLINK, &a_link(0, IFF_UP, &[])).is_err());
         assert!(read(RTM_NEWADDR, &[2, 24, 0]).is_err());

@@ -1,4 +1,4 @@
-//! Keeps the kernel's fence up to date, and goes on without where the kernel has none.
+//! Keeps the kernel's fence up to date, and carries on without it if nftables is unavailable.
 
 use super::{
     renewal::{RenewalError, Renewer},
@@ -15,12 +15,12 @@ use crate::{
 };
 use std::{error::Error, net::IpAddr, time::Duration};
 
-/// A kernel that has refused is asked again after so long: each time it may look for a module.
+/// Retry interval after the kernel has refused. Each attempt may trigger a module search.
 const AGAIN: Duration = Duration::from_secs(10);
-/// A signal interrupts a transaction, and another one may ask for a repetition.
+/// A signal can interrupt a transaction, and a concurrent transaction can force a retry.
 const ATTEMPTS: u32 = 4;
-/// The kernel counts timeouts from when it commits a transaction. A renewal by transaction that
-/// has waited for longer than this is repeated, so that the fence does not outlast the lease.
+/// The kernel counts timeouts from the commit. A renewal transaction that took longer than this is
+/// repeated, so that the fence does not stay open past the lease.
 const LATE: Duration = Duration::from_millis(10);
 
 /// The fence of this network namespace.
@@ -32,13 +32,13 @@ pub struct Fence {
     /// later rejects renewals and is replaced.
     secret: u64,
     renewer: Option<Renewer>,
-    /// Why the kernel has no fence.
+    /// Set while the kernel has no fence.
     trouble: Option<Trouble>,
-    /// Why renewals are transactions.
+    /// Set while renewals use transactions instead of packets.
     fallback: Option<Trouble>,
-    /// This node may hold VIPs. Elsewhere nobody asks the kernel for nftables.
+    /// True once this node may hold VIPs. Other nodes never touch nftables.
     in_use: bool,
-    /// Somebody else has taken it away.
+    /// Throttles the warning that another program removed the tables.
     taken_away: Repeat,
 }
 
@@ -48,40 +48,41 @@ struct Trouble {
 }
 
 impl Fence {
-    /// The VIP comes to an interface under a lease that ends at `until`; [`Fence::settle`] tells the kernel. `guarded_until`: when the kernel will have taken the
-    /// address off by itself.
+    /// Opens the fence for a VIP under a lease that ends at `until`. The kernel will have expired
+    /// the address by `guarded_until`. Takes effect at the next [`Fence::sync`].
     pub fn open(&mut self, vip: IpAddr, until: BootInstant, guarded_until: BootInstant, packets: Packets) {
         self.in_use = true;
         self.openings.open(vip, until, guarded_until, packets, BootClock.now());
     }
 
-    /// The leases of all VIPs that are open end at `until` at the earliest; [`Fence::settle`] tells the kernel.
+    /// Sets the earliest lease end of all open VIPs. Takes effect at the next [`Fence::sync`].
     pub fn renew(&mut self, until: BootInstant) {
         self.openings.renew(until, BootClock.now());
     }
 
-    /// The VIP is given up and may still be on an interface; [`Fence::settle`] tells the kernel.
+    /// Blocks a released VIP that may still be configured. Takes effect at the next
+    /// [`Fence::sync`].
     pub fn close(&mut self, vip: IpAddr, closed: Closed) {
         self.openings.close(vip, closed);
     }
 
-    /// The VIP is on no interface; [`Fence::settle`] tells the kernel.
+    /// Forgets a VIP that is on no interface. Takes effect at the next [`Fence::sync`].
     pub fn forget(&mut self, vip: IpAddr) {
         self.openings.forget(vip);
     }
 
-    /// Why there is none, in one line.
+    /// The reason why there is no fence, in one line.
     pub fn trouble(&self) -> Option<&str> {
         self.trouble.as_ref().map(|trouble| trouble.why.as_str())
     }
 
-    /// Why renewals are nftables transactions instead of packets, in one line.
+    /// The reason why renewals use transactions instead of packets, in one line.
     pub fn fallback(&self) -> Option<&str> {
         self.fallback.as_ref().filter(|_| !self.openings.is_empty()).map(|fallback| fallback.why.as_str())
     }
 
-    /// Brings the kernel up to date, and rebuilds missing tables. A failure is logged, and leaves
-    /// the addresses to their lifetimes.
+    /// Brings the kernel up to date and rebuilds missing tables. A failure is logged, and leaves
+    /// address lifetimes as the only protection.
     pub fn settle(&mut self) {
         let now = BootClock.now();
         if !self.in_use || self.trouble.as_ref().is_some_and(|trouble| now < trouble.again) {
@@ -90,14 +91,14 @@ impl Fence {
         match self.try_to_settle(now) {
             Ok(()) => {
                 if self.trouble.take().is_some() {
-                    tracing::info!("kernel stops vips at the end of their leases again");
+                    tracing::info!("nftables fence is working again");
                 }
             }
             Err(error) => self.do_without(&error, now),
         }
     }
 
-    /// Takes the tables away, if this has made them. Every VIP is off.
+    /// Removes the tables if this instance created them. All VIPs must already be removed.
     pub fn end(&mut self) {
         if std::mem::take(&mut self.in_use) {
             remove_left();
@@ -169,7 +170,7 @@ impl Fence {
         Ok(())
     }
 
-    /// Commits a transaction if a VIP has come or gone, or if the tables are lost.
+    /// Commits a transaction if a VIP was added or removed, or if the tables are lost.
     fn update_tables(&mut self) -> Result<(), NftError> {
         let mut attempts = 0;
         while let Some(change) = self.openings.change() {
@@ -213,18 +214,18 @@ impl Fence {
         self.fallback = fallback;
     }
 
-    /// A fence that cannot be opened must not stay closed.
+    /// Disables the fence: one that cannot be opened must not stay closed.
     fn do_without(&mut self, error: &NftError, now: BootInstant) {
         let why = with_sources(error);
         self.openings.lost();
         let removed = remove_all(|make| self.commit(make)).is_ok();
         if self.trouble.as_ref().is_none_or(|trouble| trouble.why != why) {
-            tracing::warn!(error = why, removed, "kernel does not stop vips at the end of their leases, only by whole seconds");
+            tracing::warn!(error = why, removed, "nftables fence is unavailable; VIPs expire only by address lifetime, in whole seconds");
         }
         self.trouble = Some(Trouble { why, again: now + AGAIN });
     }
 
-    /// A socket whose answers are not clear is not used again.
+    /// Discards the socket after an ambiguous response.
     fn commit(&mut self, make: impl FnOnce(u32) -> Batch) -> Result<(), NftError> {
         let mut socket = match self.socket.take() {
             Some(socket) => socket,
@@ -242,14 +243,15 @@ fn is_transient(error: &NftError) -> bool {
     matches!(error.errno(), Some(libc::EINTR | libc::EAGAIN))
 }
 
-/// Takes the tables away that an earlier guard has left, after its VIPs. Where it fails, what is in them runs out.
+/// Removes the tables left by a previous guard. Call it after removing that guard's VIPs. If it
+/// fails, the set elements expire on their own.
 pub fn remove_left() {
     if let Err(error) = Socket::open().and_then(|mut socket| remove_all(|make| socket.commit(make))) {
-        tracing::debug!(error = %with_sources(&error), "cannot take the fence away");
+        tracing::debug!(error = %with_sources(&error), "cannot remove the nftables fence");
     }
 }
 
-/// All tables or, where the kernel has none for IPv6, those for IPv4.
+/// Removes all tables, or only the IPv4 ones if the kernel has no IPv6 support.
 fn remove_all(mut commit: impl FnMut(Box<dyn FnOnce(u32) -> Batch>) -> Result<(), NftError>) -> Result<(), NftError> {
     let remove = |families| Box::new(move |first| wire::remove(families, first));
     commit(remove(Families::Both)).or_else(|_| commit(remove(Families::V4)))

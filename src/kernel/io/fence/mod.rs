@@ -1,4 +1,5 @@
-//! The fence in the kernel: it stops what concerns a VIP at the end of its lease, whatever has become of this process (docs/lease.md, "The fence").
+//! The nftables fence. It blocks a VIP's traffic when the lease ends, even if this process is dead
+//! or stalled. See docs/internals/lease.md.
 
 mod calls;
 mod renewal;

@@ -151,7 +151,7 @@ impl Renewer {
 fn raw_socket(domain: Domain) -> io::Result<Socket> {
     let socket = Socket::new(domain, Type::RAW.nonblocking().cloexec(), Some(IP_PROTOCOL.into()))?;
     socket.set_mark(MARK)?;
-    // Nobody reads it.
+    // The socket is never read.
     socket.set_recv_buffer_size(0)?;
     Ok(socket)
 }

@@ -51,7 +51,7 @@ pub struct Table {
     pub name: &'static str,
     pub protocol: Protocol,
     pub stops: Stops,
-    /// The place of the VIP in the packets that it stops.
+    /// The location of the VIP in the packets that the table drops.
     pub vip: Field,
 }
 
@@ -70,7 +70,7 @@ pub const ND: Table = table("lvs-agent-nd", Protocol::Ipv6, Stops::Claims, 8);
 /// Matches the destination address (RFC 8200).
 const IP6: Table = table("lvs-agent", Protocol::Ipv6, Stops::Packets, 24);
 
-/// The tables, in the order of their renewal. A missing IP table shows at once, so it is first.
+/// The tables in renewal order. The IP table is first because its absence is detected at once.
 pub const fn tables(families: Families) -> &'static [Table] {
     match families {
         Families::V4 => &[IP, ARP],
@@ -97,7 +97,7 @@ impl Table {
         }
     }
 
-    /// The place of the ticket in a renewal packet: `arp daddr ip` or `th sport`.
+    /// The location of the ticket in a renewal packet: `arp daddr ip` or `th sport`.
     pub const fn ticket_field(self) -> Field {
         match self.protocol {
             Protocol::Arp => Field { header: NETWORK_HEADER, offset: 24, length: 4, kind: 7 },

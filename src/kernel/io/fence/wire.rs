@@ -77,7 +77,7 @@ const UPDATE: u32 = 1;
 const GOTO: i32 = -4; // NFT_GOTO
 const REGISTER: u32 = 1; // NFT_REG_1
 const ICMPV6: u8 = 58; // IPPROTO_ICMPV6
-/// Its types. RFC 4861 §4.3, §4.4.
+/// ICMPv6 types (RFC 4861 §4.3, §4.4).
 const SOLICITATION: u8 = 135;
 const ADVERTISEMENT: u8 = 136;
 
@@ -88,10 +88,10 @@ pub struct Lease {
     pub now: BootInstant,
 }
 
-/// The batch that makes a change. From then on renewal packets need `secret`.
+/// Builds the batch for a change. Afterwards renewal packets must carry `secret`.
 ///
 /// New tables stop claims until their first renewal, but let packets pass under `lease`: rebuilding
-/// the fence must not cost a client's packet.
+/// the fence must not drop a client's packet.
 pub fn change(change: &FenceChange, layout: Layout, secret: u64, lease: Lease, first: u32) -> Batch {
     let mut batch = Batch::begin(first);
     for &table in tables(layout.families) {
@@ -121,7 +121,7 @@ pub fn change(change: &FenceChange, layout: Layout, secret: u64, lease: Lease, f
     batch.end()
 }
 
-/// The batch that renews the fence where packets cannot.
+/// Builds the batch that renews the fence when packets cannot.
 pub fn renew(layout: Layout, lease: Lease, first: u32) -> Batch {
     let mut batch = Batch::begin(first);
     for &table in tables(layout.families) {
@@ -135,7 +135,7 @@ pub fn renew(layout: Layout, lease: Lease, first: u32) -> Batch {
     batch.end()
 }
 
-/// The batch that takes the tables away, whether they are there or not.
+/// Builds the batch that removes the tables, whether or not they exist.
 pub fn remove(families: Families, first: u32) -> Batch {
     let mut batch = Batch::begin(first);
     tables(families).iter().for_each(|table| batch.remove_table(table.family(), table.name));
@@ -259,8 +259,8 @@ impl Writer<'_> {
     }
 }
 
-/// `NFTA_SET_*`: name, flags, type and length of the key, an id that nothing uses (the kernel finds
-/// a set by its name first), and nft's own note that keys are in network byte order.
+/// `NFTA_SET_*`: name, flags, key type and length, an unused id (the kernel looks a set up by name
+/// first), and nft's user data that marks keys as network byte order.
 fn new_set(table: Table, name: &str, flags: u32, [kind, length]: [u32; 2]) -> Attributes {
     let attributes = number(named(table.name).put_text(2, name), 3, flags);
     number(number(number(attributes, 4, kind), 5, length), 10, 0).put(13, &[0, 4, 2, 0, 0, 0])
@@ -301,7 +301,7 @@ fn goto(chain: &str) -> Attributes {
     expression("immediate", &number(Attributes::default(), 1, 0).nest(2, &Attributes::default().nest(2, &verdict)))
 }
 
-/// Rounded down: never beyond the lease.
+/// Rounds down, so that a timeout never exceeds the lease.
 fn millis(timeout: Duration) -> [u8; 8] {
     u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX).to_be_bytes()
 }

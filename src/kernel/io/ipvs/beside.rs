@@ -1,4 +1,5 @@
-//! Reads what IPVS has beside its services for another machine: no more of it than an answer holds.
+//! Reads IPVS timeouts, sync daemons and connections for a remote request, bounded to fit a
+//! response.
 
 use super::{calls::Ipvs, filling::aside, listing::connections};
 use crate::kernel::{
@@ -7,12 +8,13 @@ use crate::kernel::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// So many connections are read at most: 2 MiB of them. Kernels before 6.13 take longer for each the more there are.
+/// Connection limit per response, about 2 MiB. Before Linux 6.13 the cost per connection grows with
+/// the size of the table.
 const MOST: usize = 20_000;
 
-/// Why no more connections are read.
+/// The reason why reading stopped early.
 enum End {
-    /// There are more than [`MOST`], or nobody waits for them any more.
+    /// The limit was reached, or the caller has gone away.
     Full,
     Failed(DataPlaneError),
 }
@@ -24,7 +26,7 @@ impl From<DataPlaneError> for End {
 }
 
 impl Ipvs {
-    /// Timeouts and sync daemons, and the first of the connections that are wanted.
+    /// Returns timeouts, sync daemons and the first matching connections.
     pub async fn beside_services(&mut self, wanted: WantedConnections) -> Result<IpvsState, DataPlaneError> {
         let (timeouts, daemons) = (self.timeouts().await?, self.daemons().await?);
         let (connections, has_more) = match wanted {

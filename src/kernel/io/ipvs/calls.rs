@@ -1,4 +1,4 @@
-//! Calls of the IPVS family: finds the family, reads the tables, carries out steps.
+//! The IPVS netlink client: resolves the family, reads the tables and executes steps.
 
 use super::{
     frame::KernelRefusal,
@@ -24,26 +24,27 @@ use std::{
 };
 use tokio::{process::Command, time::timeout};
 
-/// How often a table that changes meanwhile is read again.
+/// Attempts at dumping a table that keeps changing.
 const DUMP_ATTEMPTS: u32 = 5;
 const MODPROBE_DEADLINE: Duration = Duration::from_secs(10);
-/// Absolute paths instead of a search path, because the agent is root.
+/// Absolute paths instead of `PATH`, because the agent runs as root.
 const MODPROBE_CANDIDATES: [&str; 2] = ["/sbin/modprobe", "/usr/sbin/modprobe"];
 const IP_VS: &str = "ip_vs";
-/// Has a directory for each module that is loaded.
+/// Contains a directory for each loaded module.
 const LOADED: &str = "/sys/module";
 
-/// The IPVS of this network namespace.
+/// A client for the IPVS of this network namespace.
 #[derive(Default)]
 pub struct Ipvs {
-    /// An idle socket and the family's number. Taken out while in use: a cancelled or failed call leaves none behind.
+    /// An idle socket and the family ID. Taken while in use, so a cancelled or failed call discards
+    /// it.
     idle: Option<(Socket, u16)>,
     modprobe: Option<String>,
     /// Hashed services whose destinations a read has found out of order.
     pub(super) unordered: BTreeSet<ServiceKey>,
 }
 
-/// What the kernel says of its IPVS.
+/// The kernel's IPVS version and table size.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct IpvsInfo {
     /// `NVERSION`: major, minor, patch in a byte each.
@@ -56,17 +57,17 @@ pub struct IpvsInfo {
 type Tables = BTreeMap<ServiceKey, IpvsService>;
 
 impl Ipvs {
-    /// Version and table size; `None` where IPVS is not loaded.
+    /// Returns `None` if IPVS is not loaded.
     pub async fn info(&mut self) -> Result<Option<IpvsInfo>, DataPlaneError> {
         let Some((mut socket, family)) = self.connect_if_loaded().await? else { return Ok(None) };
         let answer = socket.ask(&wire::get_info(family), wire::read_info).await?;
         let (version, table_size) =
-            answer.map_err(refused("ask for the version"))?.ok_or(DataPlaneError::Malformed("no version"))?;
+            answer.map_err(refused("get the IPVS version"))?.ok_or(DataPlaneError::Malformed("no version"))?;
         self.idle = Some((socket, family));
         Ok(Some(IpvsInfo { version, table_size }))
     }
 
-    /// Reads all services with their destinations, or without, as `ipvs` says.
+    /// Reads all services, with or without their destinations depending on `ipvs`.
     pub async fn read(&mut self, ipvs: IpvsUse) -> Result<Tables, DataPlaneError> {
         let connected = match ipvs {
             IpvsUse::Required => Some(self.connect().await?),
@@ -82,7 +83,7 @@ impl Ipvs {
         Err(DataPlaneError::Unsteady(DUMP_ATTEMPTS))
     }
 
-    /// Reads one service with its destinations. `None`: the kernel does not have it.
+    /// Reads one service with its destinations, or `None` if it does not exist.
     pub async fn read_one(&mut self, key: &ServiceKey) -> Result<Option<IpvsService>, DataPlaneError> {
         let Some((mut socket, family)) = self.connect_if_loaded().await? else { return Ok(None) };
         let service = match socket.ask(&wire::get_service(family, key), wire::read_service).await? {
@@ -106,7 +107,7 @@ impl Ipvs {
         Ok(dests)
     }
 
-    /// Carries out IPVS steps, in order, past failures.
+    /// Executes the steps in order and continues after failures.
     pub async fn change(&mut self, steps: &[&IpvsStep]) -> Vec<StepFailure> {
         let (mut socket, family) = match self.connect().await {
             Ok(connected) => connected,
@@ -136,12 +137,12 @@ impl Ipvs {
         failures
     }
 
-    /// Takes back what [`Ipvs::connect`] gave out, when all was answered.
+    /// Returns a socket from [`Ipvs::connect`] for reuse. No response may be outstanding.
     pub(super) fn keep(&mut self, socket: Socket, family: u16) {
         self.idle = Some((socket, family));
     }
 
-    /// A socket and the family's number. Loads IPVS where it is not.
+    /// Returns a socket and the family ID, loading IPVS if necessary.
     pub(super) async fn connect(&mut self) -> Result<(Socket, u16), DataPlaneError> {
         if let Some(idle) = self.idle.take() {
             return Ok(idle);
@@ -159,12 +160,12 @@ impl Ipvs {
         }
     }
 
-    /// The same; `None` where IPVS is not loaded.
+    /// Like `connect`, but returns `None` if IPVS is not loaded.
     pub(super) async fn connect_if_loaded(&mut self) -> Result<Option<(Socket, u16)>, DataPlaneError> {
         if let Some(idle) = self.idle.take() {
             return Ok(Some(idle));
         }
-        // Asking for a family that is not there makes the kernel run modprobe each time.
+        // Resolving a missing family makes the kernel run modprobe every time.
         if !Path::new(PROC_FILE).exists() {
             return Ok(None);
         }
@@ -177,13 +178,13 @@ impl Ipvs {
 async fn resolve(socket: &mut Socket) -> Result<Option<u16>, DataPlaneError> {
     match socket.ask(&wire::get_family(), wire::read_family).await? {
         Ok(Some(family)) => Ok(Some(family)),
-        Ok(None) => Err(DataPlaneError::Malformed("no answer to a question for a family")),
+        Ok(None) => Err(DataPlaneError::Malformed("empty response to a family lookup")),
         Err(KernelRefusal { errno: libc::ENOENT, .. }) => Ok(None),
-        Err(refusal) => Err(refused("find the family")(refusal)),
+        Err(refusal) => Err(refused("resolve the IPVS family")(refusal)),
     }
 }
 
-/// `None` when a table changed meanwhile.
+/// Returns `None` if a table changed during the dump.
 async fn read_tables(
     socket: &mut Socket,
     family: u16,
@@ -217,14 +218,16 @@ fn is_unordered(options: &ServiceOptions, dests: &[(DestKey, Dest)]) -> bool {
     depends_on_order(&options.scheduler) && !dests.is_sorted_by(|(one, _), (next, _)| one > next)
 }
 
-/// The destinations of one service, none if it is gone by now. `None` when they changed meanwhile.
+/// Reads the destinations of a service: empty if it is gone, `None` if they changed during the
+/// dump.
 async fn read_dests(
     socket: &mut Socket,
     family: u16,
     service: &ServiceKey,
 ) -> Result<Option<Vec<(DestKey, Dest)>>, DataPlaneError> {
     let mut dests = Vec::new();
-    // One service at a time: while a socket has a dump under way the kernel refuses the next one (EBUSY), so that these requests cannot be sent together.
+    // These requests cannot be pipelined: the kernel rejects a second dump on a socket with EBUSY
+    // while the first is in progress.
     let request = wire::dump_dests(family, service);
     let dumped = socket.dump(&request, |payload| {
         dests.push(wire::read_dest(payload, service)?);
@@ -246,7 +249,7 @@ pub(super) fn refused(doing: &'static str) -> impl FnOnce(KernelRefusal) -> Data
     move |refusal| permission(DataPlaneError::Netlink { doing, source: io::Error::from_raw_os_error(refusal.errno) })
 }
 
-/// Why the kernel refused a step. The last of its requests counts most.
+/// Converts a step's results to a failure. The last failed request wins.
 fn failure(step: &IpvsStep, answers: Vec<RequestResult>) -> Option<StepFailure> {
     let error = match answers.into_iter().rfind(|answer| !matches!(answer, RequestResult::Done))? {
         RequestResult::Done => return None,
@@ -256,17 +259,17 @@ fn failure(step: &IpvsStep, answers: Vec<RequestResult>) -> Option<StepFailure> 
     Some(StepFailure { step: step.clone().into(), error })
 }
 
-/// What an error number means for this step (`net/netfilter/ipvs/ip_vs_ctl.c`).
+/// Explains an error number for this step (`net/netfilter/ipvs/ip_vs_ctl.c`).
 fn explain(step: &IpvsStep, refusal: &KernelRefusal) -> String {
     let meaning = match (step, refusal.errno) {
         (IpvsStep::AddService(_, options) | IpvsStep::EditService(_, options), libc::ENOENT) => {
             lacking(options, |module| Path::new(LOADED).join(module).exists())
         }
-        (IpvsStep::AddService(..), libc::EEXIST) => "there is such a service already".to_owned(),
-        (_, libc::ESRCH) => "there is no such service".to_owned(),
-        (IpvsStep::AddDest(..), libc::EEXIST) => "there is such a destination already".to_owned(),
-        (IpvsStep::EditDest(..) | IpvsStep::RemoveDest(..), libc::ENOENT) => "there is no such destination".to_owned(),
-        (IpvsStep::AddDest(..), libc::EINVAL) => "the kernel takes no such destination: is it a unicast address?".to_owned(),
+        (IpvsStep::AddService(..), libc::EEXIST) => "the service already exists".to_owned(),
+        (_, libc::ESRCH) => "no such service".to_owned(),
+        (IpvsStep::AddDest(..), libc::EEXIST) => "the destination already exists".to_owned(),
+        (IpvsStep::EditDest(..) | IpvsStep::RemoveDest(..), libc::ENOENT) => "no such destination".to_owned(),
+        (IpvsStep::AddDest(..), libc::EINVAL) => "invalid destination: it must be a unicast address".to_owned(),
         (_, errno) => io::Error::from_raw_os_error(errno).to_string(),
     };
     match &refusal.text {
@@ -275,32 +278,32 @@ fn explain(step: &IpvsStep, refusal: &KernelRefusal) -> String {
     }
 }
 
-/// The kernel refuses a scheduler and a persistence engine that it cannot load with the same number: it is one that `is_loaded` does not find. One that is
-/// built in is not found either, so that both may be named.
+/// Names the module behind an ENOENT. The kernel uses that error for both a missing scheduler and a
+/// missing persistence engine. Built-in modules fail `is_loaded` too, so both may be named.
 fn lacking(options: &ServiceOptions, is_loaded: impl Fn(&str) -> bool) -> String {
     let engine = options.persistence_engine.as_ref().map(|engine| format!("ip_vs_pe_{engine}"));
     let wanted = [Some(format!("ip_vs_{}", options.scheduler)), engine];
     let missing: Vec<String> = wanted.into_iter().flatten().filter(|module| !is_loaded(module)).collect();
     if missing.is_empty() {
-        return "the kernel has only now loaded what it needs".to_owned();
+        return "the required kernel module has only just been loaded".to_owned();
     }
     format!(
-        "this kernel has no module `{}`, and could not load it: install the kernel's modules ({MODULE_PACKAGES}), or have the service do without",
+        "kernel module `{}` could not be loaded: install the kernel modules ({MODULE_PACKAGES}), or change the service so that it is not needed",
         missing.join("` or `")
     )
 }
 
-/// Loads what is not loaded of IPVS, and of what a real server takes packets out of GUE by: for the latter the kernel never loads the module itself. The agent
-/// calls it before it gives up the right to load modules.
+/// Loads `ip_vs` and `fou` if they are missing. The kernel never autoloads `fou`, which real
+/// servers need for GUE. Call this before dropping the capability to load modules.
 pub async fn load_modules() {
     for (module, sign) in [(IP_VS, PROC_FILE), ("fou", "/sys/module/fou")] {
         if !Path::new(sign).exists() {
-            tracing::debug!(module, said = modprobe(module).await, "asked for a kernel module");
+            tracing::debug!(module, said = modprobe(module).await, "ran modprobe");
         }
     }
 }
 
-/// Tries to load a module, and returns the result as a text.
+/// Runs modprobe and returns a description of the result.
 async fn modprobe(module: &str) -> String {
     let Some(path) = MODPROBE_CANDIDATES.into_iter().find(|path| Path::new(path).exists()) else {
         return format!("none of {} exists", MODPROBE_CANDIDATES.join(", "));
@@ -308,9 +311,9 @@ async fn modprobe(module: &str) -> String {
     let size = if module == IP_VS { table_size::modprobe_argument() } else { None };
     let run = Command::new(path).arg(module).args(size).stdin(Stdio::null()).kill_on_drop(true).output();
     match timeout(MODPROBE_DEADLINE, run).await {
-        Err(_) => format!("{path} took longer than {MODPROBE_DEADLINE:?}"),
+        Err(_) => format!("{path} timed out after {MODPROBE_DEADLINE:?}"),
         Ok(Err(error)) => format!("{path}: {error}"),
-        Ok(Ok(output)) if output.status.success() => format!("{path} said nothing"),
+        Ok(Ok(output)) if output.status.success() => format!("{path} succeeded without output"),
         Ok(Ok(output)) => String::from_utf8_lossy(&output.stderr).trim().chars().take(200).collect(),
     }
 }
@@ -321,13 +324,13 @@ mod tests {
     use crate::{kernel::Family, model::Scheduler};
 
     #[test]
-    fn a_missing_persistence_engine_is_not_taken_for_a_scheduler() {
+    fn missing_engine_is_not_reported_as_scheduler() {
         let plain = ServiceOptions::plain(&Scheduler::Rr, Family::V4);
         let with_engine = ServiceOptions { persistence_engine: Some("sip".to_owned()), ..plain.clone() };
         let said = lacking(&with_engine, |module| module == "ip_vs_rr");
-        assert!(said.starts_with("this kernel has no module `ip_vs_pe_sip`, and"), "{said}");
+        assert!(said.starts_with("kernel module `ip_vs_pe_sip` could not"), "{said}");
         assert!(said.contains("Debian: linux-image-$(uname -r)") && said.contains("RHEL: "), "{said}");
-        assert!(lacking(&plain, |_| false).starts_with("this kernel has no module `ip_vs_rr`, and"));
+        assert!(lacking(&plain, |_| false).starts_with("kernel module `ip_vs_rr` could not"));
         assert!(lacking(&with_engine, |_| false).contains("`ip_vs_rr` or `ip_vs_pe_sip`"));
     }
 }

@@ -1,4 +1,4 @@
-//! IPVS's sync daemons, by which directors tell each other of connections: which run, started and stopped (`include/uapi/linux/ip_vs.h`).
+//! Lists, starts and stops the IPVS connection sync daemons (`include/uapi/linux/ip_vs.h`).
 
 use super::{
     calls::{Ipvs, refused},
@@ -25,7 +25,7 @@ const fn state(is_master: bool) -> u32 {
 }
 
 impl Ipvs {
-    /// The sync daemons that run.
+    /// Lists the running sync daemons.
     pub async fn daemons(&mut self) -> Result<Vec<SyncDaemon>, DataPlaneError> {
         let Some((mut socket, family)) = self.connect_if_loaded().await? else { return Ok(Vec::new()) };
         let mut daemons = Vec::new();
@@ -39,7 +39,8 @@ impl Ipvs {
         Ok(daemons)
     }
 
-    /// Makes this the daemon that runs as master, or as backup; `None`: none is to run. The kernel changes none that runs, so that a different one is stopped first.
+    /// Makes `wanted` the master or backup daemon, or stops that daemon if `None`. The kernel
+    /// cannot reconfigure a running daemon, so a different one is stopped first.
     pub async fn run_daemon(&mut self, is_master: bool, wanted: Option<&SyncDaemon>) -> Result<(), DataPlaneError> {
         let running = self.daemons().await?.into_iter().find(|daemon| daemon.is_master == is_master);
         if running.as_ref() == wanted {
@@ -74,7 +75,7 @@ fn start(family: u16, daemon: &SyncDaemon) -> Request {
     Request::new(family, command::NEW_DAEMON, &Attributes::default().nest(attribute::DAEMON, &attributes))
 }
 
-/// The kernel looks at the state alone, and wants the others to be there.
+/// The kernel uses only the state, but requires the other attributes to be present.
 fn stop(family: u16, is_master: bool) -> Request {
     let attributes = Attributes::default()
         .put_u32(daemon_attribute::STATE, state(is_master))
@@ -84,7 +85,7 @@ fn stop(family: u16, is_master: bool) -> Request {
 }
 
 fn read_daemon(inner: &[u8]) -> Result<SyncDaemon, DataPlaneError> {
-    const INCOMPLETE: DataPlaneError = DataPlaneError::Malformed("a sync daemon lacks an attribute, or one is too short");
+    const INCOMPLETE: DataPlaneError = DataPlaneError::Malformed("missing or truncated sync daemon attribute");
     let (mut state, mut interface, mut id, mut max_bytes, mut group, mut port, mut ttl) = (None, None, None, 0, None, 0, 0);
     for attribute in attributes_of(inner) {
         let (kind, value) = attribute?;
@@ -112,7 +113,7 @@ fn read_daemon(inner: &[u8]) -> Result<SyncDaemon, DataPlaneError> {
 
 #[cfg(test)]
 mod tests {
-    //! Against bytes made by others: `ipvsadm` 1.31 and Linux 7.3, captured with `strace -xx` (payloads behind `struct nlmsghdr`).
+    //! Checks against netlink payloads captured from `ipvsadm` 1.31 on Linux 7.3 with `strace -xx`.
 
     use super::{
         super::wire::tests::{bytes, payload},
@@ -125,7 +126,8 @@ mod tests {
         000600ff020000000000000000000000000081";
     /// `ipvsadm --stop-daemon master`
     const STOP: &str = "0a0100001c000380080001000100000005000200000000000800030000000000";
-    /// `ipvsadm -L --daemon`, after `--start-daemon master --mcast-interface eth0 --syncid 7`: the answer.
+    /// The response to `ipvsadm -L --daemon` after `--start-daemon master --mcast-interface eth0
+    /// --syncid 7`.
     const DAEMON: &str = "\
         09010000400003000800010001000000090002006574683000000000080003000700000006000400c0050000060007009022000005000800010000000800\
         0500e0000051";
@@ -136,13 +138,13 @@ mod tests {
     }
 
     #[test]
-    fn daemons_are_started_and_stopped_as_by_ipvsadm() {
+    fn start_and_stop_match_ipvsadm() {
         assert_eq!(payload(&start(0x16, &backup()), 0x16, 0x5), bytes(START));
         assert_eq!(payload(&stop(0x16, true), 0x16, 0x5), bytes(STOP));
     }
 
     #[test]
-    fn daemons_of_the_kernel_are_read() {
+    fn parses_kernel_daemons() {
         let group = SocketAddr::from(([224, 0, 0, 81], 8848));
         let master = SyncDaemon { is_master: true, interface: "eth0".into(), id: 7, max_bytes: 1472, group, ttl: 1 };
         assert_eq!(read_daemon(nested(&bytes(DAEMON), attribute::DAEMON).unwrap()).unwrap(), master);

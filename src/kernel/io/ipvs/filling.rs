@@ -1,4 +1,5 @@
-//! Has this machine's IPVS take in connections of other directors: its sync daemon is told of them as if they had come by the network.
+//! Imports other directors' connections into IPVS by sending sync messages to the local backup
+//! daemon.
 
 use super::{calls::Ipvs, listing::connections};
 use crate::{
@@ -20,32 +21,34 @@ use std::{
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-/// The datagrams that tell of so many take less than half of what a socket holds by default (`net.core.rmem_default`).
+/// Connections per burst. Their datagrams fill less than half of a default socket buffer
+/// (`net.core.rmem_default`).
 const AT_ONCE: usize = 600;
-/// The daemon takes them out meanwhile.
+/// Pause between bursts, for the daemon to drain its socket.
 const PAUSE: Duration = Duration::from_millis(1);
-/// What is not in the table so long after it was told is told again.
+/// A connection that is not in the table after this long is sent again.
 const TAKEN_WITHIN: Duration = Duration::from_millis(100);
-/// So often telling may fail to bring in half of what is missing.
+/// Give up after this many rounds that import less than half of the missing connections.
 const FAILURES: u32 = 5;
 
-/// The daemon has mostly caught up after this time.
+/// The daemon has usually caught up after this time.
 const MOSTLY_TAKEN_WITHIN: Duration = Duration::from_millis(5);
 /// Entries with a timeout of one second are gone after this time.
 const EXPIRED_WITHIN: Duration = Duration::from_millis(1200);
 const BACKUP_ONLY: &str = "/proc/sys/net/ipv4/vs/backup_only";
 
-/// What became of connections.
+/// The result of an import.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Filled {
-    /// So many are in the table, or have ended since.
+    /// Connections that are in the table or have expired since.
     pub known: usize,
-    /// So many are not.
+    /// Connections that could not be imported.
     pub missing: usize,
 }
 
 impl Ipvs {
-    /// Tells this machine's sync daemon of those connections that it would forward as the others do. Not cancel-safe in so far as some may be told and others not.
+    /// Imports the connections that this director's tables would forward in the same way.
+    /// Cancellation may leave the import incomplete.
     pub async fn take_in(&mut self, connections: Vec<SyncedConnection>, intake: Intake) -> Result<Filled, DataPlaneError> {
         let tables = self.read(IpvsUse::IfLoaded).await?;
         let forwarded = aside(move |_| forwarded(connections, &tables)).await;
@@ -58,7 +61,8 @@ impl Ipvs {
         {
             overwrite(&daemon, &forwarded, addresses.clone()).await?;
         }
-        // What is in the table already may have gone on since the other director was asked: a connection that has closed would be established again.
+        // Skip existing entries. They may be newer than the import, which would turn a closed
+        // connection back into an established one.
         let mut missing = not_in_table(forwarded).await?;
         let mut failures = 0;
         while !missing.is_empty() && failures < FAILURES {
@@ -68,7 +72,7 @@ impl Ipvs {
             sleep(if failures == 0 { MOSTLY_TAKEN_WITHIN } else { TAKEN_WITHIN }).await;
             let told = missing.len();
             missing = not_in_table(missing).await?;
-            // Where the kernel takes half a minute to list them, some have come in and ended by then.
+            // Listing can take half a minute, by which time some imported entries have expired.
             let since_s = begun.elapsed().as_secs();
             missing.retain(|(connection, _)| u64::from(connection.expires_s) > since_s);
             failures += u32::from(missing.len() > told / 2);
@@ -88,15 +92,16 @@ impl Ipvs {
         Ok(Some(daemon))
     }
 
-    /// Stops the daemon that [`Ipvs::take_in`] may have started, and no other.
+    /// Stops the daemon that [`Ipvs::import_connections`] may have started, and no other.
     pub async fn stop_private_daemon(&mut self) -> Result<(), DataPlaneError> {
         if self.daemons().await?.iter().any(SyncDaemon::is_private) { self.run_daemon(false, None).await } else { Ok(()) }
     }
 }
 
-/// Sends all connections, and then displaces entries from an earlier tenure that name another
-/// server. The kernel replaces such an entry only for an active connection (`ip_vs_proc_conn`), and
-/// a template never: that must expire, together with the connections that pin it.
+/// Sends all connections, then replaces entries that name another server and date from an earlier
+/// period as active director. The kernel replaces such an entry only for an active connection
+/// (`ip_vs_proc_conn`). It never replaces a template, which must expire together with the
+/// connections that pin it.
 async fn overwrite(
     daemon: &SyncDaemon,
     connections: &[(SyncedConnection, Route)],
@@ -118,7 +123,8 @@ async fn overwrite(
     if conflicts.iter().any(|(sent, _)| sent.is_template()) {
         let route = |entry: &SyncedConnection| {
             let [_, service, _] = entry.ends;
-            // Only whether it is a mark's template matters for an entry that exists.
+            // For an existing entry, all that matters is whether it is the template of a mark
+            // service.
             let is_marked = |(sent, route): &&(SyncedConnection, Route)| route.mark != 0 && sent.ends[1] == service;
             let marked = entry.is_template().then(|| conflicts.iter().find(is_marked)).flatten();
             marked.map_or(Route { forward: Forward::Direct, mark: 0 }, |(_, route)| *route)
@@ -131,18 +137,20 @@ async fn overwrite(
     tell(daemon, &active.chain(conflicts.iter().cloned()).collect::<Vec<_>>()).await
 }
 
-/// Goes through many connections on another thread: nothing else of this process runs on this one meanwhile. `work` is told when nobody waits for it any more.
+/// Runs `work` on a blocking thread, to keep the single-threaded runtime responsive. The token is
+/// cancelled when the future is dropped.
 pub(super) async fn aside<T: Send + 'static>(work: impl FnOnce(&CancellationToken) -> T + Send + 'static) -> T {
     let abandoned = CancellationToken::new();
     let _waits = abandoned.clone().drop_guard();
     blocking(move || work(&abandoned)).await
 }
 
-/// Lists all connections of this machine's IPVS until it is `abandoned`: the process ends no sooner than its threads, and this may take minutes.
+/// Lists all local connections until cancelled. Listing can take minutes, and would otherwise delay
+/// the exit of the process.
 fn list(abandoned: &CancellationToken, mut take: impl FnMut(Connection)) -> Result<(), DataPlaneError> {
     connections(|connection| {
         if abandoned.is_cancelled() {
-            let doing = "list connections for somebody who has gone";
+            let doing = "list connections (cancelled)";
             return Err(DataPlaneError::Netlink { doing, source: io::ErrorKind::Interrupted.into() });
         }
         take(connection);
@@ -150,12 +158,12 @@ fn list(abandoned: &CancellationToken, mut take: impl FnMut(Connection)) -> Resu
     })
 }
 
-/// Those that a director with these tables would forward, and how.
+/// Keeps the connections that these tables would forward, with their routes.
 fn forwarded(connections: Vec<SyncedConnection>, tables: &BTreeMap<ServiceKey, IpvsService>) -> Vec<(SyncedConnection, Route)> {
     let with_its_way = |mut connection: SyncedConnection| {
         let (route, timeout_s) = connection.forward_by(tables)?;
         if connection.is_template() {
-            // The kernel keeps what it is told as the template's timeout from then on.
+            // The kernel uses this value as the template's timeout from then on.
             connection.expires_s = timeout_s;
         }
         Some((connection, route))
@@ -163,8 +171,8 @@ fn forwarded(connections: Vec<SyncedConnection>, tables: &BTreeMap<ServiceKey, I
     connections.into_iter().filter_map(with_its_way).collect()
 }
 
-/// The connections to these VIPs that this machine's IPVS has: all that it has from beginning to end of this, though a single reading may leave some out.
-/// Where the kernel takes longer than `within`, those that it has listed by then.
+/// Lists the local connections to these VIPs. One pass can miss entries, so it repeats until it has
+/// every connection that existed throughout. After `within` it returns what it has.
 pub async fn connections_to(vips: BTreeSet<IpAddr>, within: Duration) -> Result<Vec<SyncedConnection>, DataPlaneError> {
     if vips.is_empty() {
         return Ok(Vec::new());
@@ -194,10 +202,10 @@ pub async fn connections_to(vips: BTreeSet<IpAddr>, within: Duration) -> Result<
     aside(read).await
 }
 
-/// Those that this machine's IPVS does not have, in whatever state.
+/// Keeps the connections that the local table lacks in any state.
 async fn not_in_table(of: Vec<(SyncedConnection, Route)>) -> Result<Vec<(SyncedConnection, Route)>, DataPlaneError> {
     let look = move |abandoned: &CancellationToken| {
-        // The table may have many more than were asked about.
+        // Index the candidates, since the table may be far larger.
         let mut missing: BTreeSet<_> = of.iter().map(|(connection, _)| connection.key()).collect();
         list(abandoned, |connection| {
             if let Some(key) = SyncedConnection::key_of_listed(&connection) {
@@ -213,7 +221,7 @@ async fn tell(daemon: &SyncDaemon, connections: &[(SyncedConnection, Route)]) ->
     send(daemon, connections).await.map_err(|source| DataPlaneError::Netlink { doing: "reach the sync daemon", source })
 }
 
-/// A datagram with no hops to go reaches the daemon of this machine alone.
+/// A multicast TTL of 0 keeps the datagrams on this host.
 async fn send(daemon: &SyncDaemon, connections: &[(SyncedConnection, Route)]) -> io::Result<()> {
     let socket = Socket::new(Domain::for_address(daemon.group), Type::DGRAM.cloexec(), Some(Protocol::UDP))?;
     socket.bind_device(Some(daemon.interface.as_bytes()))?;
@@ -229,7 +237,7 @@ async fn send(daemon: &SyncDaemon, connections: &[(SyncedConnection, Route)]) ->
         socket.set_multicast_loop_v6(true)?;
     }
     let group = SockAddr::from(daemon.group);
-    // The kernel takes a number of the daemon above 255 for what its last byte says.
+    // The kernel compares only the low byte of the sync ID.
     let id = daemon.id.to_le_bytes()[0];
     for some in connections.chunks(AT_ONCE) {
         for message in messages(id, daemon.max_bytes.into(), some) {
@@ -248,10 +256,10 @@ mod tests {
     use tokio::{sync::oneshot, time::timeout};
 
     #[tokio::test]
-    async fn a_thread_that_nobody_waits_for_is_told() {
+    async fn blocking_work_is_cancelled_on_drop() {
         let (tell, told) = oneshot::channel();
         let work = move |abandoned: &CancellationToken| {
-            // For ten seconds at most.
+            // Wait up to ten seconds.
             let is_told = (0..1000).any(|_| {
                 thread::sleep(Duration::from_millis(10));
                 abandoned.is_cancelled()
@@ -263,8 +271,8 @@ mod tests {
     }
 
     #[test]
-    fn what_is_told_at_once_fits_into_half_of_a_socket() {
-        // What a full datagram takes, with the kernel's own data, and what a socket holds by default.
+    fn burst_fits_half_a_socket_buffer() {
+        // The size of a full datagram including kernel overhead, and the default socket buffer.
         const DATAGRAM_BYTES: usize = 2304;
         const SOCKET_BYTES: usize = 212_992;
         for (client, max_bytes) in [("10.0.0.9:4000", 1472), ("[2001:db8::9]:4000", 1452)] {

@@ -1,4 +1,4 @@
-//! Netlink frames: what surrounds every message (`include/uapi/linux/netlink.h`, RFC 3549 §2.3).
+//! Netlink message framing and attributes (`include/uapi/linux/netlink.h`, RFC 3549 §2.3).
 
 use crate::kernel::DataPlaneError;
 use netlink_packet_core::{
@@ -6,9 +6,9 @@ use netlink_packet_core::{
     NlasIterator,
 };
 
-/// Bytes of `struct nlmsghdr`.
+/// Size of `struct nlmsghdr`.
 pub const HEADER_BYTES: usize = 16;
-/// Bytes of `struct genlmsghdr`.
+/// Size of `struct genlmsghdr`.
 pub const GENERIC_HEADER_BYTES: usize = 4;
 const ERROR_ATTRIBUTE_TEXT: u16 = 1;
 
@@ -17,12 +17,12 @@ const ERROR_ATTRIBUTE_TEXT: u16 = 1;
 pub struct Request(Vec<u8>);
 
 impl Request {
-    /// A request that is acknowledged.
+    /// A request that expects an acknowledgement.
     pub fn new(family: u16, command: u8, attributes: &Attributes) -> Self {
         Self::with_flags(family, command, NLM_F_REQUEST | NLM_F_ACK, attributes)
     }
 
-    /// A request for a table.
+    /// A dump request.
     pub fn dump(family: u16, command: u8, attributes: &Attributes) -> Self {
         Self::with_flags(family, command, NLM_F_REQUEST | netlink_packet_core::NLM_F_DUMP, attributes)
     }
@@ -34,29 +34,27 @@ impl Request {
         bytes.extend(length.to_ne_bytes());
         bytes.extend(family.to_ne_bytes());
         bytes.extend(flags.to_ne_bytes());
-        bytes.extend([0; 8]); // sequence number and port: the socket's business
+        bytes.extend([0; 8]); // sequence number and port, set by the socket
         bytes.extend([command, 1, 0, 0]); // version 1 of the family, two reserved bytes
         bytes.extend(&attributes.0);
         Self(bytes)
     }
 
-    /// The bytes with their sequence number.
+    /// The bytes to send, with the sequence number filled in.
     pub fn numbered(&self, sequence: u32) -> impl Iterator<Item = u8> + '_ {
         self.0[..8].iter().copied().chain(sequence.to_ne_bytes()).chain(self.0[12..].iter().copied())
     }
 
-    /// Its size on the wire.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 }
 
-/// Attributes as they are written one after the other.
+/// A builder for a sequence of encoded attributes.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Attributes(Vec<u8>);
 
 impl Attributes {
-    /// Adds one attribute.
     pub fn put(mut self, kind: u16, value: &[u8]) -> Self {
         let length = u16::try_from(NLA_HEADER_SIZE + value.len()).expect("our attributes are under 64 KiB");
         self.0.extend(length.to_ne_bytes());
@@ -66,46 +64,45 @@ impl Attributes {
         self
     }
 
-    /// All of them, as they are sent.
     pub fn bytes(&self) -> &[u8] {
         &self.0
     }
 
-    /// Adds a number in the machine's byte order.
+    /// Adds a number in native byte order.
     pub fn put_u16(self, kind: u16, value: u16) -> Self {
         self.put(kind, &value.to_ne_bytes())
     }
 
-    /// Adds a number in the machine's byte order.
+    /// Adds a number in native byte order.
     pub fn put_u32(self, kind: u16, value: u32) -> Self {
         self.put(kind, &value.to_ne_bytes())
     }
 
-    /// Adds a text with its closing NUL.
+    /// Adds a NUL-terminated string.
     pub fn put_text(self, kind: u16, text: &str) -> Self {
         self.put(kind, &[text.as_bytes(), &[0]].concat())
     }
 
-    /// Adds attributes within an attribute.
+    /// Adds nested attributes.
     pub fn nest(self, kind: u16, inner: &Attributes) -> Self {
         self.put(kind | NLA_F_NESTED, &inner.0)
     }
 }
 
-/// One message of the kernel.
+/// A message from the kernel.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Frame<'a> {
-    /// `NLMSG_*`, or a family's number.
+    /// `NLMSG_*`, or a family ID.
     pub kind: u16,
     /// `NLM_F_*`.
     pub flags: u16,
-    /// Number of the request that it answers.
+    /// The sequence number of the request.
     pub sequence: u32,
-    /// What follows the header.
     pub payload: &'a [u8],
 }
 
-/// The frames of one datagram. Stops after the first malformed one: what follows has no known beginning.
+/// Splits a datagram into frames. Stops after the first malformed one, since the start of the next
+/// is unknown.
 pub fn frames(datagram: &[u8]) -> impl Iterator<Item = Result<Frame<'_>, DataPlaneError>> {
     let mut rest = datagram;
     std::iter::from_fn(move || {
@@ -119,7 +116,7 @@ pub fn frames(datagram: &[u8]) -> impl Iterator<Item = Result<Frame<'_>, DataPla
 }
 
 fn split_frame(bytes: &[u8]) -> Result<(Frame<'_>, &[u8]), DataPlaneError> {
-    const CUT: DataPlaneError = DataPlaneError::Malformed("a message is shorter than it says");
+    const CUT: DataPlaneError = DataPlaneError::Malformed("truncated message");
     let length = u32_at(bytes, 0).ok_or(CUT)? as usize;
     let kind = u16_at(bytes, 4).ok_or(CUT)?;
     let flags = u16_at(bytes, 6).ok_or(CUT)?;
@@ -130,17 +127,17 @@ fn split_frame(bytes: &[u8]) -> Result<(Frame<'_>, &[u8]), DataPlaneError> {
     Ok((Frame { kind, flags, sequence, payload }, rest))
 }
 
-/// The kernel's refusal of one request.
+/// The kernel's error response to a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct KernelRefusal {
-    /// Error number, positive.
+    /// Positive error number.
     pub errno: i32,
-    /// The kernel's own text (extended ack), if it gave one.
+    /// The extended acknowledgement text, if any.
     pub text: Option<String>,
 }
 
 impl Frame<'_> {
-    /// Reads an `NLMSG_ERROR`, which with error 0 is an acknowledgement. `None` for every other message.
+    /// Parses an `NLMSG_ERROR`, where error 0 means success. Returns `None` for other messages.
     pub fn acknowledgement(&self) -> Option<Result<Result<(), KernelRefusal>, DataPlaneError>> {
         (self.kind == NLMSG_ERROR).then(|| {
             let error = u32_at(self.payload, 0).ok_or(DataPlaneError::Malformed("an acknowledgement without an error number"))?;
@@ -151,7 +148,8 @@ impl Frame<'_> {
         })
     }
 
-    /// `NLMSGERR_ATTR_MSG`, behind the request that the kernel gives back whole or, when capped, as its header alone.
+    /// Finds `NLMSGERR_ATTR_MSG`. It follows the echoed request, or only its header if the
+    /// acknowledgement is capped.
     fn extended_text(&self) -> Option<String> {
         if self.flags & NLM_F_ACK_TLVS == 0 {
             return None;
@@ -164,10 +162,10 @@ impl Frame<'_> {
     }
 }
 
-/// Attributes with their kinds, freed of flag bits.
+/// Iterates over attribute types and values. Flag bits are masked out of the type.
 pub fn attributes_of(bytes: &[u8]) -> impl Iterator<Item = Result<(u16, &[u8]), DataPlaneError>> {
     NlasIterator::new(bytes).map(|attribute| {
-        let cut = DataPlaneError::Malformed("an attribute is shorter than it says");
+        let cut = DataPlaneError::Malformed("truncated attribute");
         let Ok(attribute) = attribute else { return Err(cut) };
         let (kind, end) = (attribute.kind() & NLA_TYPE_MASK, usize::from(attribute.length()));
         let value = attribute.into_inner().get(NLA_HEADER_SIZE..end).ok_or(cut)?;
@@ -175,25 +173,25 @@ pub fn attributes_of(bytes: &[u8]) -> impl Iterator<Item = Result<(u16, &[u8]), 
     })
 }
 
-/// A text up to its first NUL.
+/// Decodes a string up to its first NUL.
 pub fn text_of(bytes: &[u8]) -> String {
     let end = bytes.iter().position(|byte| *byte == 0).unwrap_or(bytes.len());
     String::from_utf8_lossy(&bytes[..end]).into_owned()
 }
 
-/// The number at `at` in the machine's byte order.
+/// Reads a number in native byte order.
 pub fn u16_at(bytes: &[u8], at: usize) -> Option<u16> {
     let bytes = bytes.get(at..at + 2)?;
     Some(u16::from_ne_bytes(bytes.try_into().expect("the slice has two bytes")))
 }
 
-/// The number at `at` in the machine's byte order.
+/// Reads a number in native byte order.
 pub fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
     let bytes = bytes.get(at..at + 4)?;
     Some(u32::from_ne_bytes(bytes.try_into().expect("the slice has four bytes")))
 }
 
-/// A number in the machine's byte order; `None` if the bytes end before.
+/// Reads a number in native byte order.
 pub fn u64_at(bytes: &[u8], at: usize) -> Option<u64> {
     let bytes = bytes.get(at..at + 8)?;
     Some(u64::from_ne_bytes(bytes.try_into().expect("the slice has eight bytes")))

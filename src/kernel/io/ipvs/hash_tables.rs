@@ -24,7 +24,7 @@ const SWEEP: Duration = Duration::from_millis(300);
 /// Tracks the services whose hash tables may differ from those of other directors.
 #[derive(Default)]
 pub struct HashTables {
-    /// Their order must be read again.
+    /// Services whose order must be checked again.
     suspect: BTreeSet<ServiceKey>,
     /// The weights that `mh` is known to remember for destinations of weight 0.
     remembered: BTreeMap<(ServiceKey, DestKey), u32>,
@@ -32,7 +32,7 @@ pub struct HashTables {
 }
 
 impl HashTables {
-    /// Notes changes of the tables.
+    /// Records executed steps.
     pub fn note(&mut self, steps: &[&IpvsStep]) {
         for step in steps {
             match step {
@@ -47,7 +47,7 @@ impl HashTables {
         }
     }
 
-    /// Whether work was put off, so that [`HashTables::settle`] is due again.
+    /// Returns true if work was deferred, so [`HashTables::normalize`] must run again.
     pub fn is_pending(&self, ipvs: &Ipvs) -> bool {
         !self.suspect.is_empty() || !ipvs.unordered.is_empty()
     }

@@ -1,4 +1,5 @@
-//! Reads what IPVS tells beyond its tables (`include/uapi/linux/ip_vs.h`): counters, timeouts. Has them begin anew.
+//! Reads and resets IPVS counters and timeouts, and lists connections
+//! (`include/uapi/linux/ip_vs.h`).
 
 use super::{
     calls::{Ipvs, refused},
@@ -15,16 +16,16 @@ use std::{
     path::Path,
 };
 
-/// Of `IPVS_CMD_SET_CONFIG`: TCP, TCP after a FIN, UDP.
+/// Attributes of `IPVS_CMD_SET_CONFIG`: TCP, TCP after a FIN, UDP.
 pub(crate) const TIMEOUT_ATTRIBUTES: [u16; 3] = [4, 5, 6];
 
-/// Linux 5.16 and later; before, the kernel always estimates.
+/// Exists since Linux 5.16. Older kernels always run the estimator.
 const ESTIMATION: &str = "/proc/sys/net/ipv4/vs/run_estimation";
 const ZERO: &str = "zero counters";
 const CONNECTIONS: &str = "/proc/net/ip_vs_conn";
 
 impl Ipvs {
-    /// All services with their counters, in ipvsadm's order; `None` where IPVS is not loaded.
+    /// Lists all services with their counters, in ipvsadm's order. `None` if IPVS is not loaded.
     pub async fn list(&mut self) -> Result<Option<Listing>, DataPlaneError> {
         let Some(info) = self.info().await? else { return Ok(None) };
         let Some((mut socket, family)) = self.connect_if_loaded().await? else { return Ok(None) };
@@ -44,7 +45,7 @@ impl Ipvs {
         Ok(Some(Listing { version: info.version, table_size: info.table_size, services, stands_still }))
     }
 
-    /// The services with their counters, but without their servers; `None` where IPVS is not loaded.
+    /// Lists the services with their counters but without servers. `None` if IPVS is not loaded.
     pub async fn list_services(&mut self) -> Result<Option<Vec<ListedService>>, DataPlaneError> {
         let Some((mut socket, family)) = self.connect_if_loaded().await? else { return Ok(None) };
         let services = services_with_counters(&mut socket, family).await?;
@@ -52,16 +53,17 @@ impl Ipvs {
         Ok(Some(services))
     }
 
-    /// For how long idle connections are kept; `None` where IPVS is not loaded.
+    /// The idle connection timeouts. `None` if IPVS is not loaded.
     pub async fn timeouts(&mut self) -> Result<Option<Timeouts>, DataPlaneError> {
         let Some((mut socket, family)) = self.connect_if_loaded().await? else { return Ok(None) };
         let request = Request::new(family, command::GET_CONFIG, &Attributes::default());
-        let answer = socket.ask(&request, read_timeouts).await?.map_err(refused("ask for timeouts"))?;
+        let answer = socket.ask(&request, read_timeouts).await?.map_err(refused("get timeouts"))?;
         self.keep(socket, family);
         answer.ok_or(DataPlaneError::Malformed("no timeouts")).map(Some)
     }
 
-    /// Has the counters of a service and of its servers begin at 0 again, or those of all services; `false` where IPVS is not loaded.
+    /// Resets the counters of one service and its servers, or of all services. Returns false if
+    /// IPVS is not loaded.
     pub async fn zero(&mut self, service: Option<&ServiceKey>) -> Result<bool, DataPlaneError> {
         let Some((mut socket, family)) = self.connect_if_loaded().await? else { return Ok(false) };
         let answer = socket.ask(&wire::zero(family, service), |_| Ok(())).await?;
@@ -76,7 +78,7 @@ impl Ipvs {
         }
     }
 
-    /// Sets one timeout and leaves the others. `attribute`: [`TIMEOUT_ATTRIBUTES`].
+    /// Sets one timeout. `attribute` is one of [`TIMEOUT_ATTRIBUTES`].
     pub async fn set_timeout(&mut self, attribute: u16, seconds: u32) -> Result<(), DataPlaneError> {
         let (mut socket, family) = self.connect().await?;
         let answer = socket.ask(&one_timeout(family, attribute, seconds), |_| Ok(())).await?;
@@ -100,7 +102,7 @@ async fn services_with_counters(socket: &mut super::socket::Socket, family: u16)
     Ok(services)
 }
 
-/// The first `most` connections. The table is in hash order, so they are a random sample.
+/// The first `limit` connections. The table is in hash order, so they are a random sample.
 pub fn sample_connections(most: usize) -> Result<Vec<Connection>, DataPlaneError> {
     let mut sample = Vec::new();
     let read = connections::<Option<DataPlaneError>>(|connection| {
@@ -110,12 +112,12 @@ pub fn sample_connections(most: usize) -> Result<Vec<Connection>, DataPlaneError
     read.err().flatten().map_or(Ok(sample), Err)
 }
 
-/// Goes through the connections one by one: there may be millions.
+/// Streams the connection table, which may have millions of entries.
 pub fn connections<E: From<DataPlaneError>>(mut take: impl FnMut(Connection) -> Result<(), E>) -> Result<(), E> {
     let path = Path::new(CONNECTIONS);
     let failed = |source| DataPlaneError::File { doing: "read", path: path.to_owned(), source };
     let file = match File::open(path) {
-        // Where IPVS is not loaded there are none.
+        // IPVS is not loaded.
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         opened => opened.map_err(failed)?,
     };
@@ -142,7 +144,8 @@ fn read_dest(payload: &[u8], service: &ServiceKey) -> Result<ListedDest, DataPla
     Ok(ListedDest { key, dest, active, inactive, persistent, counters: read_counters(inner, [10, 12])? })
 }
 
-/// `kinds`: the attribute with 32-bit counters, and that with 64-bit ones, which newer kernels have beside it.
+/// `kinds` are the attribute with 32-bit counters and the one with 64-bit counters, which newer
+/// kernels add.
 fn read_counters(inner: &[u8], kinds: [u16; 2]) -> Result<Counters, DataPlaneError> {
     let mut counters = Counters::default();
     for attribute in attributes_of(inner) {

@@ -1,4 +1,4 @@
-//! IPVS over generic netlink: read the tables, change them.
+//! Reads and changes IPVS tables over generic netlink.
 
 mod beside;
 mod calls;

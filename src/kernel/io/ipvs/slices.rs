@@ -1,28 +1,29 @@
-//! Which services a quick look reads whole, so that all have had their turn after a few looks. Pure.
+//! Selects the services that a drift check reads in full, in rotation. No I/O.
 
 use crate::kernel::{IpvsService, ServiceKey};
 use std::{collections::BTreeMap, ops::Bound};
 
-/// After so many looks all services have had their turn, however many there are. It is the text of all of them that is to take most of a
-/// look: it shows most changes.
+/// Every service is read within this many checks. Slices stay small so that most of a check goes to
+/// /proc/net/ip_vs, which reveals most changes.
 const ROUND: usize = 40;
-/// So many services and destinations take about 4 ms to read. Smaller tables are read whole at every look, of larger ones a look reads so much at least.
+/// The minimum number of services and destinations per slice, about 4 ms of reading. Smaller tables
+/// are read in full at every check.
 pub const LEAST_SLICE: usize = 250;
 
-/// How many services and destinations there are.
+/// Counts services plus destinations.
 pub fn size(tables: &BTreeMap<ServiceKey, IpvsService>) -> usize {
     tables.len() + tables.values().map(|service| service.dests.len()).sum::<usize>()
 }
 
-/// How far the present round has come.
+/// The position in the rotation.
 #[derive(Clone, Copy, Default)]
 pub struct Slices {
-    /// The service that had its turn last. `None`: the first one is next.
+    /// The last service read. `None` starts a new round.
     last: Option<ServiceKey>,
 }
 
 impl Slices {
-    /// The services whose turn it is.
+    /// Returns the services to read next.
     pub fn next(&mut self, tables: &BTreeMap<ServiceKey, IpvsService>) -> Vec<ServiceKey> {
         let share = size(tables).div_ceil(ROUND).max(LEAST_SLICE);
         let after = self.last.map_or(Bound::Unbounded, Bound::Excluded);
@@ -60,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn every_service_has_its_turn_once_a_round_of_forty_looks_at_most() {
+    fn round_covers_every_service_within_forty_checks() {
         for (services, dests, looks) in [(1, 0, 1), (100, 4, 2), (200, 4, 4), (1000, 10, 40), (7, 1000, 7), (999, 0, 4)] {
             let (tables, mut slices) = (tables(services, dests), Slices::default());
             for _ in 0..3 {
@@ -72,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn services_that_come_and_go_do_not_hold_up_a_round() {
+    fn round_survives_added_and_removed_services() {
         let (mut tables, mut slices) = (tables(200, 4), Slices::default());
         let first = slices.next(&tables);
         tables.remove(first.last().unwrap());

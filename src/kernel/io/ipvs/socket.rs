@@ -1,4 +1,4 @@
-//! A generic-netlink socket: pipelined requests, every acknowledgement matched, every wait with a deadline.
+//! A generic netlink socket with pipelined requests, matched acknowledgements and timeouts.
 
 use super::frame::{Frame, KernelRefusal, Request, frames};
 use crate::base::errors::with_sources;
@@ -8,38 +8,37 @@ use netlink_sys::{AsyncSocket, AsyncSocketExt, SocketAddr, TokioSocket, protocol
 use std::{collections::BTreeMap, io, time::Duration};
 use tokio::time::timeout;
 
-/// The kernel answers within the system call that asks; a scheduler's module may have to be loaded from disk meanwhile.
+/// The kernel responds within the send call, but may have to load a scheduler module from disk.
 const ANSWER_DEADLINE: Duration = Duration::from_secs(2);
-/// The longest run of requests in one `send`.
+/// Maximum bytes per `send`.
 const BATCH_BYTES: usize = 64 * 1024;
-/// An acknowledgement takes under 1 KiB of the receive buffer, so that those of a batch fit even the default 208 KiB.
+/// An acknowledgement takes under 1 KiB, so those of a batch fit even the default 208 KiB receive
+/// buffer.
 const BATCH_REQUESTS: usize = 200;
-/// So many acknowledgements never overflow.
+/// Large enough that acknowledgements never overflow it.
 const RECEIVE_BUFFER_BYTES: usize = 4 << 20;
-/// The kernel dumps in pieces of at most 32 KiB; a longer one would be cut, and be found malformed.
+/// Dump datagrams are at most 32 KiB. One that exceeded this buffer would be truncated and reported
+/// as malformed.
 const DATAGRAM_BYTES: usize = 64 * 1024;
 
 /// The result of a request in a pipeline.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum RequestResult {
-    /// Done.
     Done,
-    /// The kernel refused.
     Refused(KernelRefusal),
-    /// No acknowledgement: it overflowed, or came too late, or the request could not be sent.
+    /// No acknowledgement: it was dropped or timed out, or the request could not be sent.
     Unknown(String),
 }
 
-/// Whether a table was read in one piece.
+/// The consistency of a dump.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Dumped {
-    /// It was.
     Whole,
-    /// It changed meanwhile (`NLM_F_DUMP_INTR`): read again.
+    /// The table changed during the dump (`NLM_F_DUMP_INTR`) and must be read again.
     Interrupted,
 }
 
-/// One socket. After an error it may hold late answers: throw it away.
+/// Discard the socket after an error: it may hold late responses.
 pub struct Socket {
     inner: TokioSocket,
     sequence: u32,
@@ -57,15 +56,16 @@ impl Socket {
         let socket = inner.socket_mut();
         socket.bind_auto().map_err(failed("bind a socket"))?;
         socket.connect(&SocketAddr::new(0, 0)).map_err(failed("connect to the kernel"))?;
-        socket.set_cap_ack(true).map_err(failed("ask for short acknowledgements"))?;
-        socket.set_ext_ack(true).map_err(failed("ask for acknowledgements in words"))?;
-        // Beyond rmem_max only with CAP_NET_ADMIN; without, the batch size keeps us within the default.
+        socket.set_cap_ack(true).map_err(failed("enable capped acknowledgements"))?;
+        socket.set_ext_ack(true).map_err(failed("enable extended acknowledgements"))?;
+        // Exceeding rmem_max needs CAP_NET_ADMIN. Without it the batch size keeps us within the
+        // default.
         rustix::net::sockopt::set_socket_recv_buffer_size_force(&*socket, RECEIVE_BUFFER_BYTES).ok();
         Ok(Self { inner, sequence: 0, buffer: Vec::with_capacity(DATAGRAM_BYTES) })
     }
 
-    /// Sends every request, many in one system call, and gives back what became of each, in order. The kernel works through all of them
-    /// whatever the others' fate.
+    /// Sends the requests in batches and returns their results in order. The kernel processes every
+    /// request even if others fail.
     pub async fn pipeline(&mut self, requests: &[Request]) -> Vec<RequestResult> {
         let mut answers = Vec::with_capacity(requests.len());
         let mut rest = requests;
@@ -93,7 +93,7 @@ impl Socket {
         (0..batch.len()).map(|index| received.remove(&index).unwrap_or_else(|| RequestResult::Unknown(silence.clone()))).collect()
     }
 
-    /// Reads acknowledgements until all of a batch are there.
+    /// Reads acknowledgements until the batch is complete.
     async fn collect(
         &mut self,
         first: u32,
@@ -102,9 +102,9 @@ impl Socket {
     ) -> Result<(), DataPlaneError> {
         let mut overflowed = None;
         while into.len() < wanted {
-            // After an overflow, whatever survived it is in the buffer already.
+            // After an overflow, all surviving acknowledgements are already buffered.
             let patience = if overflowed.is_some() { Duration::ZERO } else { ANSWER_DEADLINE };
-            let datagram = match (self.receive(patience, "see a change acknowledged").await, overflowed.take()) {
+            let datagram = match (self.receive(patience, "receive an acknowledgement").await, overflowed.take()) {
                 (Ok(datagram), former) => {
                     overflowed = former;
                     datagram
@@ -118,7 +118,7 @@ impl Socket {
             };
             for frame in frames(datagram) {
                 let frame = frame?;
-                // A late answer to an earlier batch falls outside of this one's numbers.
+                // Late responses to an earlier batch fall outside this batch's range.
                 let index = frame.sequence.wrapping_sub(first) as usize;
                 if let Some(answer) = frame.acknowledgement().filter(|_| index < wanted) {
                     into.insert(index, answer?.map_or_else(RequestResult::Refused, |()| RequestResult::Done));
@@ -128,7 +128,8 @@ impl Socket {
         Ok(())
     }
 
-    /// Asks one question that is answered by at most one message; `None` when it is acknowledged without one.
+    /// Sends a request that has at most one response. Yields `None` if it is acknowledged without
+    /// one.
     pub async fn ask<T>(
         &mut self,
         request: &Request,
@@ -140,7 +141,7 @@ impl Socket {
         let sequence = self.send_one(request).await?;
         let mut answer = None;
         loop {
-            let datagram = self.receive(ANSWER_DEADLINE, "have a question answered").await?;
+            let datagram = self.receive(ANSWER_DEADLINE, "receive a response").await?;
             for frame in own(datagram, sequence) {
                 let frame = frame?;
                 match frame.acknowledgement() {
@@ -151,7 +152,7 @@ impl Socket {
         }
     }
 
-    /// Reads a table, entry by entry.
+    /// Dumps a table, calling `entry` for each message.
     pub async fn dump(
         &mut self,
         request: &Request,
@@ -208,7 +209,7 @@ impl Socket {
     }
 }
 
-/// How many of `requests` go in one system call; at least one.
+/// The number of `requests` that fit one `send`, at least one.
 fn batch_length(requests: &[Request]) -> usize {
     let mut bytes = 0;
     let fitting = requests.iter().take(BATCH_REQUESTS).take_while(|request| {
@@ -218,7 +219,7 @@ fn batch_length(requests: &[Request]) -> usize {
     fitting.count().max(1)
 }
 
-/// The frames that answer request `sequence`: late answers to a request given up before are passed over.
+/// The frames that respond to request `sequence`. Late responses to abandoned requests are skipped.
 fn own(datagram: &[u8], sequence: u32) -> impl Iterator<Item = Result<Frame<'_>, DataPlaneError>> {
     frames(datagram).filter(move |frame| !matches!(frame, Ok(frame) if frame.sequence != sequence))
 }

@@ -1,4 +1,5 @@
-//! The IPVS tables as a number for each service, from the text that the kernel makes of them: a tenth of what a dump over netlink costs.
+//! A hash of each IPVS service, computed from /proc/net/ip_vs at a tenth of the cost of a netlink
+//! dump.
 
 use crate::{
     kernel::{Family, Forward, IpvsService, ServiceKey, listing, state::FLAG_PERSISTENT},
@@ -15,27 +16,30 @@ use std::{
 };
 use tokio::task::yield_now;
 
-/// The text is read in pieces of so many bytes; other tasks have their turn between two.
+/// Bytes read before yielding to other tasks.
 const PIECE: usize = 64 << 10;
-/// What so many services come to is worked out at once; then other tasks have their turn.
+/// Services hashed before yielding to other tasks.
 const AT_ONCE: usize = 1000;
-/// Words of a destination's line before those that count connections: address and port, method, weight.
+/// The fields of a destination line before its connection counts: address and port, method, weight.
 const LASTING_WORDS: usize = 3;
 
-/// What `/proc/net/ip_vs` says of each service and its destinations, in any order and without the numbers of connections. Of thresholds and of
-/// the rarer options of services it says nothing, so that an equal summary is no proof of equal tables.
+/// A hash of each service and its destinations as `/proc/net/ip_vs` shows them, ignoring order and
+/// connection counts. The file omits thresholds and rarer service options, so equal summaries do
+/// not prove equal tables.
 ///
-/// The text does not tell the family of a firewall mark: the services of both families share a number, which the one of IPv4 has here.
+/// The file also omits the family of a firewall mark. Both families share one hash, stored under
+/// the IPv4 key.
 #[derive(Default, PartialEq, Eq, Debug)]
 pub struct Summary(BTreeMap<ServiceKey, u64>);
 
 impl Summary {
-    /// The summary of the kernel's text. Where the tables change while it is read, services may be missing in it, or be there twice.
+    /// Summarises the kernel's file. If the tables change meanwhile, services may be missing or
+    /// duplicated.
     pub async fn read(file: &Path) -> io::Result<Self> {
         let file = File::open(file)?;
         let (mut text, mut services) = (String::with_capacity(2 * PIECE), Vec::new());
         loop {
-            // The kernel gives a page at a time, however much it is asked for.
+            // The kernel returns one page per read, whatever the buffer size.
             let read = (&file).take(PIECE as u64).read_to_string(&mut text)?;
             let whole = if read == 0 { text.len() } else { text.rfind('\n').map_or(0, |end| end + 1) };
             text[..whole].lines().for_each(|line| add_line(line, &mut services));
@@ -55,14 +59,14 @@ impl Summary {
         Ok(summary)
     }
 
-    /// The summary of the text that the kernel makes of these tables.
+    /// Computes the summary that the kernel's file would have for these tables.
     pub async fn of(tables: &BTreeMap<ServiceKey, IpvsService>) -> Self {
         let mut summary = Self::default();
         summary.follow(tables, tables.keys().copied().collect()).await;
         summary
     }
 
-    /// Makes it that of these tables, of which only the services `changed` are others than before.
+    /// Recomputes the hashes of the `changed` services from `tables`.
     pub async fn follow(&mut self, tables: &BTreeMap<ServiceKey, IpvsService>, changed: BTreeSet<ServiceKey>) {
         for (done, key) in changed.into_iter().enumerate() {
             if done % AT_ONCE == AT_ONCE - 1 {
@@ -77,9 +81,9 @@ impl Summary {
         }
     }
 
-    /// The services of which the two say something else, and those that only one of them has.
+    /// The services whose hashes differ, or that only one side has.
     pub fn differences(&self, other: &Self) -> BTreeSet<ServiceKey> {
-        // Mostly there are none, and that is seen soonest so.
+        // Fast path for the common case.
         if self == other {
             return BTreeSet::new();
         }
@@ -88,7 +92,7 @@ impl Summary {
     }
 }
 
-/// The services that share a number with this one, and itself. The summary has it under the first of them.
+/// The services that share a hash with `key`, including `key`. The hash is stored under the first.
 fn alike(key: ServiceKey) -> Vec<ServiceKey> {
     match key {
         ServiceKey::Mark { mark, .. } => [Family::V4, Family::V6].map(|family| ServiceKey::Mark { mark, family }).to_vec(),
@@ -96,7 +100,8 @@ fn alike(key: ServiceKey) -> Vec<ServiceKey> {
     }
 }
 
-/// Adds a line to the services of the text so far, each with its number. `None`: the text's head, or a service of a kind that this agent does not know.
+/// Folds a line into the list of services and hashes. The key is `None` for the header and for
+/// unknown kinds of service.
 fn add_line(line: &str, services: &mut Vec<(Option<ServiceKey>, u64)>) {
     let mut words = line.split_ascii_whitespace();
     let Some(first) = words.next() else { return };
@@ -114,7 +119,7 @@ fn number_of<'a>(words: impl Iterator<Item = &'a str>) -> u64 {
     hasher.finish()
 }
 
-/// The service whose line begins with these two words.
+/// Parses the first two fields of a service line.
 fn key_of(kind: &str, listener: &str) -> Option<ServiceKey> {
     if kind == "FWM" {
         return Some(ServiceKey::Mark { mark: u32::from_str_radix(listener, 16).ok()?, family: Family::V4 });
@@ -125,10 +130,11 @@ fn key_of(kind: &str, listener: &str) -> Option<ServiceKey> {
     Some(ServiceKey::Address { protocol, address: end.ip(), port: end.port() })
 }
 
-/// The number that [`add_line`] comes to by the lines that the kernel writes of this service (`ip_vs_info_seq_show`).
+/// The hash that [`add_line`] computes from the kernel's lines for this service
+/// (`ip_vs_info_seq_show`).
 fn number_of_service(key: &ServiceKey, IpvsService { options, dests }: &IpvsService) -> u64 {
     let mut own = options.scheduler.clone();
-    // It leaves that out where the service has an address of IPv6.
+    // The kernel omits `ops` for services with an IPv6 address.
     if options.is_one_packet() && !matches!(key, ServiceKey::Address { address: IpAddr::V6(_), .. }) {
         own += " ops";
     }
@@ -140,7 +146,7 @@ fn number_of_service(key: &ServiceKey, IpvsService { options, dests }: &IpvsServ
     dests.chain([own]).map(|line| number_of(line.split_ascii_whitespace())).fold(0, u64::wrapping_add)
 }
 
-/// `HZ`: the kernel writes time-outs in ticks of its clock.
+/// `HZ`. The kernel prints timeouts in jiffies.
 fn ticks_per_second() -> u64 {
     let tick_ns = u64::try_from(clock_getres(ClockId::MonotonicCoarse).tv_nsec).unwrap_or(0).max(1);
     (1_000_000_000 + tick_ns / 2) / tick_ns

@@ -58,7 +58,7 @@ pub(super) fn change(step: &IpvsStep) -> RequestResult {
 
 /// Fills in [`Dest::conntrack`] for destinations that netlink has listed.
 ///
-/// If the kernel does not answer, they count as untracked: a tracked one is then written again.
+/// If the query fails they count as untracked, so a tracked one is written again.
 pub(super) fn read_flags(service: &ServiceKey, dests: &mut [(DestKey, Dest)]) {
     if service.family() != Family::V4 || !dests.iter().any(|(_, dest)| dest.forward == Forward::Masquerade) {
         return;
@@ -111,7 +111,7 @@ fn request(step: &IpvsStep) -> Option<(i32, Vec<u8>)> {
     Some((option, bytes))
 }
 
-/// Protocol, address, port and mark. The kernel wants a valid protocol beside a mark, too.
+/// Protocol, address, port and mark. The kernel requires a valid protocol even with a mark.
 fn identity(service: &ServiceKey) -> Vec<u8> {
     let (protocol, address, mark) = match *service {
         ServiceKey::Address { protocol, address: IpAddr::V4(address), .. } => (protocol, address, 0),

@@ -1,4 +1,4 @@
-//! IPVS requests and answers as bytes (`include/uapi/linux/ip_vs.h`).
+//! Encodes IPVS requests and decodes responses (`include/uapi/linux/ip_vs.h`).
 
 use super::frame::{Attributes, GENERIC_HEADER_BYTES, Request, attributes_of, text_of, u16_at, u32_at};
 use crate::{
@@ -10,10 +10,9 @@ use crate::{
 };
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// The family's name.
 pub const FAMILY_NAME: &str = "IPVS";
 
-/// Number of the family that resolves families (`GENL_ID_CTRL`).
+/// The family that resolves family names (`GENL_ID_CTRL`).
 const CONTROLLER: u16 = 0x10;
 const CONTROLLER_GET_FAMILY: u8 = 3;
 const CONTROLLER_FAMILY_ID: u16 = 1;
@@ -69,7 +68,7 @@ mod dest_attribute {
     pub const TUNNEL_FLAGS: u16 = 15;
 }
 
-/// `IP_VS_SVC_F_HASHED`: the kernel's own, not an option.
+/// `IP_VS_SVC_F_HASHED`, a flag internal to the kernel.
 const FLAG_HASHED: u32 = 0x2;
 const FAMILY_INET: u16 = 2;
 const FAMILY_INET6: u16 = 10;
@@ -77,37 +76,34 @@ const PROTOCOL_TCP: u16 = 6;
 const PROTOCOL_UDP: u16 = 17;
 const PROTOCOL_SCTP: u16 = 132;
 
-/// Asks for the number of the IPVS family.
+/// Requests the ID of the IPVS family.
 pub fn get_family() -> Request {
     family_request(FAMILY_NAME)
 }
 
-/// Asks for the number of a family of generic netlink.
+/// Requests the ID of a generic netlink family.
 pub fn family_request(name: &str) -> Request {
     Request::new(CONTROLLER, CONTROLLER_GET_FAMILY, &Attributes::default().put_text(CONTROLLER_FAMILY_NAME, name))
 }
 
-/// Asks for the version of IPVS.
+/// Requests the IPVS version and table size.
 pub fn get_info(family: u16) -> Request {
     Request::new(family, command::GET_INFO, &Attributes::default())
 }
 
-/// Asks for all services.
 pub fn dump_services(family: u16) -> Request {
     Request::dump(family, command::GET_SERVICE, &Attributes::default())
 }
 
-/// Asks for one service.
 pub fn get_service(family: u16, service: &ServiceKey) -> Request {
     Request::new(family, command::GET_SERVICE, &Attributes::default().nest(attribute::SERVICE, &service_key(service)))
 }
 
-/// Asks for all destinations of a service.
 pub fn dump_dests(family: u16, service: &ServiceKey) -> Request {
     Request::dump(family, command::GET_DEST, &Attributes::default().nest(attribute::SERVICE, &service_key(service)))
 }
 
-/// Has the counters of a service, or of all, begin at 0 again.
+/// Resets the counters of one service, or of all.
 pub fn zero(family: u16, service: Option<&ServiceKey>) -> Request {
     let of_all = Attributes::default();
     let attributes = service.map_or(of_all, |key| Attributes::default().nest(attribute::SERVICE, &service_key(key)));
@@ -155,7 +151,7 @@ pub(crate) const fn protocol_number(protocol: Protocol) -> u16 {
 }
 
 fn service_options(key: Attributes, options: &ServiceOptions) -> Attributes {
-    // `struct ip_vs_flags`: the flags, and which of them are meant.
+    // `struct ip_vs_flags`: flags and mask.
     let flags = [options.flags.to_ne_bytes(), u32::MAX.to_ne_bytes()].concat();
     let attributes = key
         .put_text(service_attribute::SCHEDULER, &options.scheduler)
@@ -181,7 +177,7 @@ fn dest_properties(key: Attributes, dest: &Dest) -> Attributes {
         .put_u32(dest_attribute::WEIGHT, dest.weight)
         .put_u32(dest_attribute::UPPER_THRESHOLD, dest.upper_threshold)
         .put_u32(dest_attribute::LOWER_THRESHOLD, dest.lower_threshold);
-    // Kernels before 5.3 know IPIP alone, which they take without these.
+    // Kernels before 5.3 support only IPIP, which needs none of these attributes.
     match dest.forward {
         Forward::Tunnel(tunnel) if tunnel != Tunnel::Ipip => {
             let (kind, port, flags) = tunnel_numbers(tunnel);
@@ -213,26 +209,25 @@ fn address_bytes(address: IpAddr) -> [u8; 16] {
     }
 }
 
-/// What a dump of services lists.
+/// An entry of a service dump.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Listed {
-    /// A service of a kind that this agent knows.
     Service(ServiceKey, ServiceOptions),
-    /// One of another protocol, never ours.
+    /// A service with a protocol that the agent does not manage.
     Other,
 }
 
-/// Reads the answer to [`get_family`].
+/// Parses the response to [`get_family`].
 pub fn read_family(payload: &[u8]) -> Result<u16, DataPlaneError> {
     for attribute in attributes_of(body(payload)?) {
         if let (CONTROLLER_FAMILY_ID, value) = attribute? {
-            return u16_at(value, 0).ok_or(DataPlaneError::Malformed("a family number of less than two bytes"));
+            return u16_at(value, 0).ok_or(DataPlaneError::Malformed("truncated family ID"));
         }
     }
-    Err(DataPlaneError::Malformed("a family without a number"))
+    Err(DataPlaneError::Malformed("missing family ID"))
 }
 
-/// Reads the answer to [`get_info`]: version and size of the connection table.
+/// Parses the response to [`get_info`]: version and connection table size.
 pub fn read_info(payload: &[u8]) -> Result<(u32, u32), DataPlaneError> {
     let (mut version, mut table) = (None, None);
     for attribute in attributes_of(body(payload)?) {
@@ -242,12 +237,12 @@ pub fn read_info(payload: &[u8]) -> Result<(u32, u32), DataPlaneError> {
             _ => {}
         }
     }
-    version.zip(table).ok_or(DataPlaneError::Malformed("information without version or table size"))
+    version.zip(table).ok_or(DataPlaneError::Malformed("missing IPVS version or table size"))
 }
 
-/// Reads one service of a dump, or the answer to [`get_service`].
+/// Parses one service from a dump or from [`get_service`].
 pub fn read_service(payload: &[u8]) -> Result<Listed, DataPlaneError> {
-    const INCOMPLETE: DataPlaneError = DataPlaneError::Malformed("a service lacks an attribute, or one is too short");
+    const INCOMPLETE: DataPlaneError = DataPlaneError::Malformed("missing or truncated service attribute");
     let service = nested(payload, attribute::SERVICE)?;
     let (mut family, mut protocol, mut address, mut port, mut fwmark) = (None, None, None, None, None);
     let (mut scheduler, mut flags, mut timeout_s, mut netmask, mut persistence_engine) = (None, None, None, None, None);
@@ -291,10 +286,10 @@ pub fn read_service(payload: &[u8]) -> Result<Listed, DataPlaneError> {
     Ok(Listed::Service(key, options))
 }
 
-/// Reads one destination of a dump for `service`.
+/// Parses one destination of `service`.
 pub fn read_dest(payload: &[u8], service: &ServiceKey) -> Result<(DestKey, Dest), DataPlaneError> {
-    const INCOMPLETE: DataPlaneError = DataPlaneError::Malformed("a destination lacks an attribute, or one is too short");
-    // Kernels before 3.18 do not say a destination's family: it is the service's.
+    const INCOMPLETE: DataPlaneError = DataPlaneError::Malformed("missing or truncated destination attribute");
+    // Kernels before 3.18 omit a destination's family, which is then the service's.
     let mut family = family_number(service.family());
     let (mut address, mut port, mut forward, mut weight, mut upper, mut lower) = (None, None, None, None, None, None);
     let mut tunnel = (0, 0, 0);
@@ -325,7 +320,7 @@ pub fn read_dest(payload: &[u8], service: &ServiceKey) -> Result<(DestKey, Dest)
     Ok((key, dest))
 }
 
-/// A tunnel that this agent does not know is none of ours: it is told from all others by its type.
+/// An unknown tunnel cannot be ours. Its type is kept so that it compares unequal to all others.
 fn read_forward(number: u32, (kind, port, flags): (u8, u16, u16)) -> Forward {
     match tunnel_of_numbers(kind, port, flags) {
         Some(tunnel) => Forward::of_kernel(number, tunnel),
@@ -339,12 +334,12 @@ pub(super) fn read_address(family: u16, bytes: &[u8]) -> Result<IpAddr, DataPlan
         FAMILY_INET6 => bytes.first_chunk::<16>().map(|octets| IpAddr::V6(Ipv6Addr::from(*octets))),
         _ => None,
     }
-    .ok_or(DataPlaneError::Malformed("an address of no known family, or cut short"))
+    .ok_or(DataPlaneError::Malformed("truncated address or unknown address family"))
 }
 
-/// What follows the generic-netlink header.
+/// Skips the generic netlink header.
 pub(crate) fn body(payload: &[u8]) -> Result<&[u8], DataPlaneError> {
-    payload.get(GENERIC_HEADER_BYTES..).ok_or(DataPlaneError::Malformed("a message without a generic netlink header"))
+    payload.get(GENERIC_HEADER_BYTES..).ok_or(DataPlaneError::Malformed("missing generic netlink header"))
 }
 
 pub(super) fn nested(payload: &[u8], wanted: u16) -> Result<&[u8], DataPlaneError> {
@@ -354,7 +349,7 @@ pub(super) fn nested(payload: &[u8], wanted: u16) -> Result<&[u8], DataPlaneErro
             return Ok(value);
         }
     }
-    Err(DataPlaneError::Malformed("a dumped entry without its attribute"))
+    Err(DataPlaneError::Malformed("missing attribute in a dump entry"))
 }
 
 #[cfg(test)]

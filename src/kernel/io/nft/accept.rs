@@ -1,4 +1,4 @@
-//! Packets for some VIPs are for IPVS alone: this machine takes none that IPVS leaves (`accept` in a cluster file).
+//! Drops packets to a VIP that IPVS did not take (`accept = false` in the cluster file).
 //!
 //! ```text
 //! table ip lvs-agent-accept {
@@ -10,7 +10,8 @@
 //!     }
 //! }
 //! ```
-//! The same of `ip6`, where neighbour discovery goes on instead. IPVS has had what is its own by then: it stands before `srcnat` (`ip_vs_ops4` in
+//! The `ip6` table accepts neighbour discovery instead of echo replies. IPVS has already taken its
+//! packets at this point: it hooks in before `srcnat` (`ip_vs_ops4` in
 //! net/netfilter/ipvs/ip_vs_core.c).
 
 use super::{
@@ -30,33 +31,34 @@ const LOCAL_IN: u32 = 1; // NF_INET_LOCAL_IN
 const AFTER_IPVS: i32 = 110; // NF_IP_PRI_NAT_SRC + 10
 const REGISTER: u32 = 1; // NFT_REG_1
 
-/// What a family's packets and numbers look like.
+/// Per-family constants.
 struct Shape {
     /// `NFPROTO_*`
     protocol: u8,
-    /// Where the destination address is in the header (RFC 791, RFC 8200), and its length.
+    /// Offset and length of the destination address (RFC 791, RFC 8200).
     address: [u32; 2],
-    /// nft's own number of the type.
+    /// nft's type number for addresses.
     kind: u32,
-    /// The protocol of its control messages, and which of them are taken.
+    /// The ICMP protocol number and the types to accept.
     control: (u8, &'static [u8]),
 }
 
 const fn shape(family: Family) -> Shape {
     match family {
-        // The holder asks its gateways from its VIPs whether they know where those are: RFC 792, echo reply.
+        // Echo reply (RFC 792): the holder pings its gateways from the VIP to confirm that they
+        // reach it.
         Family::V4 => Shape { protocol: 2, address: [16, 4], kind: 7, control: (1, &[0]) },
         // RFC 9568 §6.1: neighbour solicitations and advertisements.
         Family::V6 => Shape { protocol: 10, address: [24, 16], kind: 8, control: (58, &[135, 136]) },
     }
 }
 
-/// The VIPs whose packets are for IPVS alone; none where there is no such table.
+/// The VIPs in the table. Empty if there is no table.
 pub fn vips(family: Family) -> Result<BTreeSet<IpAddr>, NftError> {
     Ok(keys(shape(family).protocol, TABLE, VIPS)?.iter().filter_map(|key| address(key)).collect())
 }
 
-/// Packets for these VIPs, and for no others, are for IPVS alone. None: the table goes.
+/// Replaces the VIPs in the table. An empty set removes the table.
 pub fn set_vips(family: Family, vips: &BTreeSet<IpAddr>) -> Result<(), NftError> {
     Socket::open()?.commit(|first| batch(family, vips, first))
 }
@@ -91,7 +93,7 @@ mod tests {
     };
 
     #[test]
-    fn a_batch_has_a_rule_for_each_message_that_is_taken_and_the_vips_that_are_read_from_it() {
+    fn batch_has_icmp_rules_and_the_vips() {
         for (family, of, rules) in [(Family::V4, "10.0.0.100 10.0.0.101", 2), (Family::V6, "2001:db8::100", 3)] {
             let vips: BTreeSet<IpAddr> = of.split(' ').map(|vip| vip.parse().unwrap()).collect();
             let batch = batch(family, &vips, 1);

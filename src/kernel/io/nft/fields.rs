@@ -96,12 +96,12 @@ impl Field {
         expression("payload", &data)
     }
 
-    /// Where the source or destination address is in the IP header.
+    /// The offset of the source or destination address in the IP header.
     fn address_offset(self, family: Family) -> u32 {
         if self == Field::Source { by_family(family, 12, 8) } else { by_family(family, 16, 24) }
     }
 
-    /// Its length in a key, padded to whole registers.
+    /// The field's length in a key, padded to whole registers.
     fn bytes(self, family: Family) -> u32 {
         if family == Family::V6 && matches!(self, Field::Source | Field::Destination | Field::OriginalDestination) {
             16

@@ -1,7 +1,7 @@
-//! Reads the administrator's firewall, as far as it can explain a failing service.
+//! Inspects the host's firewall for rules that could explain a failing service.
 //!
-//! Rules that iptables-nft made are in nftables too, with their matches and targets as opaque
-//! structures. Rules of iptables-legacy are not: only the names of its tables are read.
+//! Rules created by iptables-nft are in nftables too, with their matches and targets as opaque
+//! structures. Rules of iptables-legacy are not, so only the names of its tables are read.
 
 use super::{NftError, Socket};
 use crate::kernel::{
@@ -41,7 +41,7 @@ pub struct Firewall {
 }
 
 impl Firewall {
-    /// Reads all chains and rules, but no set elements. Blocks for as long as that takes.
+    /// Reads all chains and rules, but no set elements. Blocking.
     pub fn read() -> Result<Self, NftError> {
         let mut firewall = Self::default();
         for file in ["/proc/net/ip_tables_names", "/proc/net/ip6_tables_names"] {
@@ -55,7 +55,7 @@ impl Firewall {
         Ok(firewall)
     }
 
-    /// Whether it is certain that no rule sets this mark.
+    /// Returns true if no rule can set this mark.
     pub fn cannot_set(&self, mark: u32) -> bool {
         !self.computes_marks && !self.legacy_tables.contains("mangle") && !self.marks.contains(&mark)
     }
@@ -85,7 +85,7 @@ impl Firewall {
             match (find(expression, &[1]).map(text_of).unwrap_or_default().as_str(), previous) {
                 ("ct", _) if number(data, &[2]) == Some(0) => loaded = Loaded::State,
                 ("bitwise", Loaded::State) => matches_invalid |= native(data, &[4, 1]).is_some_and(|mask| mask & INVALID != 0),
-                // A set or verdict map of states. Nearly all that drop have `invalid` in them.
+                // A set or verdict map of states. Nearly all that drop include `invalid`.
                 ("lookup", Loaded::State) => (matches_invalid, drops) = (true, number(data, &[3]) == Some(0)),
                 ("immediate", _) => {
                     drops |= number(data, &[2, 2, 1]) == Some(DROP);
@@ -144,7 +144,7 @@ fn number(bytes: &[u8], path: &[u16]) -> Option<u32> {
     find(bytes, path)?.try_into().ok().map(u32::from_be_bytes)
 }
 
-/// Register values are in the machine's byte order.
+/// Register values are in native byte order.
 fn native(bytes: &[u8], path: &[u16]) -> Option<u32> {
     find(bytes, path)?.try_into().ok().map(u32::from_ne_bytes)
 }

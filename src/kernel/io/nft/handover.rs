@@ -71,7 +71,7 @@ impl HandoverTable {
     pub fn set(&mut self, rules: &HandoverRules) -> Result<(), NftError> {
         let used = |family: &Family| rules.quiet.iter().chain(&rules.local).any(|vip| Family::of(vip) == *family);
         let families: Vec<Family> = [Family::V4, Family::V6].into_iter().filter(used).collect();
-        // After an error the socket closes, which removes the tables in whatever state they are.
+        // On error the socket is dropped, which removes the tables in whatever state they are.
         let (socket, former) = (self.socket.take(), std::mem::take(&mut self.families));
         if former.is_empty() && families.is_empty() {
             return Ok(());
@@ -94,7 +94,7 @@ struct Shape {
     /// Offset of the source address; the destination follows it.
     source: u32,
     address_bytes: u32,
-    /// nft's number of the address type.
+    /// nft's type number for addresses.
     kind: u32,
     /// Protocol, type and code of the ICMP error for a transport protocol that is not loaded.
     unknown_protocol: (u8, [u8; 2]),
@@ -158,7 +158,7 @@ impl Table<'_> {
     /// Adds a set of at least one key, and returns the expression that looks the register up in it.
     fn set(&mut self, name: &str, kind: u32, keys: &[Vec<u8>]) -> Attributes {
         self.sets += 1;
-        let key_bytes = u32::try_from(keys[0].len()).expect("a key has 20 bytes at most");
+        let key_bytes = u32::try_from(keys[0].len()).expect("a key is at most 20 bytes");
         let set = number(number(number(named(TABLE).put_text(2, name), 3, 0), 4, kind), 5, key_bytes);
         self.batch.put(NEW_SET, NLM_F_REQUEST | NLM_F_CREATE, self.protocol, &number(set, 10, self.sets));
         add_keys(self.batch, self.protocol, TABLE, name, keys);

@@ -1,4 +1,4 @@
-//! The keys of sets in nftables, read and put in.
+//! Reads and adds the keys of nftables sets.
 
 use super::{
     Batch, NftError, Socket,
@@ -11,10 +11,10 @@ use crate::kernel::{
 use netlink_packet_core::{NLM_F_CREATE, NLM_F_REQUEST};
 use std::net::IpAddr;
 
-/// So many elements fit into an attribute of 64 KiB.
+/// Elements per message, to fit a 64 KiB attribute.
 const AT_A_TIME: usize = 1000;
 
-/// The keys of a set in a table of this family (`NFPROTO_*`); none where there is no such set.
+/// The keys of a set. `family` is an `NFPROTO_*`. Empty if the set does not exist.
 pub fn keys(family: u8, table: &str, set: &str) -> Result<Vec<Vec<u8>>, NftError> {
     let mut found = Vec::new();
     let set = named(table).put_text(2, set);
@@ -25,7 +25,7 @@ pub fn keys(family: u8, table: &str, set: &str) -> Result<Vec<Vec<u8>>, NftError
     }
 }
 
-/// Puts keys into a set that the batch has made.
+/// Adds keys to a set.
 pub fn add_keys(batch: &mut Batch, family: u8, table: &str, set: &str, keys: &[Vec<u8>]) {
     for some in keys.chunks(AT_A_TIME) {
         let list = some.iter().fold(Attributes::default(), |list, key| {
@@ -36,13 +36,13 @@ pub fn add_keys(batch: &mut Batch, family: u8, table: &str, set: &str, keys: &[V
     }
 }
 
-/// The address that a key is.
+/// Parses a key as an address.
 pub fn address(key: &[u8]) -> Option<IpAddr> {
     let v4 = <[u8; 4]>::try_from(key).map(IpAddr::from);
     v4.or_else(|_| <[u8; 16]>::try_from(key).map(IpAddr::from)).ok()
 }
 
-/// `NFTA_SET_ELEM_LIST_ELEMENTS`, where the message has them.
+/// Collects the keys in `NFTA_SET_ELEM_LIST_ELEMENTS`, if present.
 pub(super) fn read(message: &[u8], found: &mut Vec<Vec<u8>>) -> Result<(), DataPlaneError> {
     for attribute in attributes_of(message) {
         if let (3, elements) = attribute? {
@@ -54,7 +54,7 @@ pub(super) fn read(message: &[u8], found: &mut Vec<Vec<u8>>) -> Result<(), DataP
     Ok(())
 }
 
-/// `NFTA_SET_ELEM_KEY` with `NFTA_DATA_VALUE`, both of which are number 1 of what they are in.
+/// Extracts `NFTA_DATA_VALUE` from `NFTA_SET_ELEM_KEY`. Both are attribute 1.
 fn key(element: &[u8]) -> Result<Option<Vec<u8>>, DataPlaneError> {
     let first = |bytes| attributes_of(bytes).find(|found| !matches!(found, Ok((kind, _)) if *kind != 1)).transpose();
     let Some((_, key)) = first(element)? else { return Ok(None) };

@@ -1,4 +1,4 @@
-//! nftables: batches of changes, and what is in sets.
+//! The agent's nftables tables, and the netlink code to write them and read their sets.
 
 pub mod accept;
 pub mod batch;

@@ -39,7 +39,7 @@ const fn shape(family: Family) -> (u8, u32, u8) {
     }
 }
 
-/// Installs or removes the table. There is no transaction if it is already as wanted.
+/// Installs or removes the table. Commits nothing if it is already in the wanted state.
 pub fn set(family: Family, is_wanted: bool) -> Result<(), NftError> {
     let (mut socket, mut rules) = (Socket::open()?, 0);
     socket.list(GET_RULE, shape(family).0, &named(TABLE), |_| {

@@ -27,7 +27,7 @@ pub fn immediate(register: u32, value: &[u8]) -> Attributes {
     expression("immediate", &first(register).nest(2, &data(value)))
 }
 
-/// Ends the rule unless the register compares so with `value`.
+/// Ends the rule unless the comparison of the register with `value` holds.
 pub fn compare(register: u32, operator: Operator, value: &[u8]) -> Attributes {
     expression("cmp", &number(first(register), 2, operator as u32).nest(3, &data(value)))
 }
@@ -39,7 +39,7 @@ pub fn equals(register: u32, value: &[u8]) -> Attributes {
 
 /// Sets the register to `register & mask ^ xor`.
 pub fn bitwise(register: u32, mask: &[u8], xor: &[u8]) -> Attributes {
-    let length = u32::try_from(mask.len()).expect("a register has 16 bytes at most");
+    let length = u32::try_from(mask.len()).expect("a register is at most 16 bytes");
     expression("bitwise", &number(number(first(register), 2, register), 3, length).nest(4, &data(mask)).nest(5, &data(xor)))
 }
 

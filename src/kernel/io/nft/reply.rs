@@ -30,7 +30,7 @@ const SET_NAME: u16 = 2; // NFTA_SET_NAME
 const RULE_USERDATA: u16 = 7; // NFTA_RULE_USERDATA
 /// `NFT_SET_TIMEOUT | NFT_SET_EVAL`
 const DYNAMIC: u32 = 0x30;
-/// The limit of a set of flows. An element takes about 100 bytes.
+/// The size limit of a flow set. An element takes about 100 bytes.
 const MAX_FLOWS: u32 = 1_000_000;
 /// Garbage collection walks the whole set, so it should not run every second.
 const COLLECT_MS: u32 = 10_000;

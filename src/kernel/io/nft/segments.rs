@@ -1,4 +1,5 @@
-//! A real server behind a tunnel tells clients to send TCP segments that fit into it. Otherwise a client's large segments depend on ICMP, which is often filtered.
+//! Clamps the TCP MSS on a real server behind a tunnel. Without it, large client segments depend on
+//! ICMP, which is often filtered.
 //!
 //! ```text
 //! table ip lvs-agent-mss-eth0 {
@@ -9,8 +10,8 @@
 //!     }
 //! }
 //! ```
-//! The same of `ip6`. The hook is after NAT, where a response from a container has the VIP as its
-//! source again. The kernel only ever lowers the size (`nft_exthdr_tcp_set_eval` in
+//! The `ip6` table is the same. The hook is after NAT, where a response from a container has the
+//! VIP as its source again. The kernel only ever lowers the MSS (`nft_exthdr_tcp_set_eval` in
 //! net/netfilter/nft_exthdr.c).
 
 use super::{
@@ -27,21 +28,21 @@ const CHAIN: &str = "answers";
 const POSTROUTING: u32 = 4; // NF_INET_POST_ROUTING
 const AFTER_NAT: i32 = 110; // NF_IP_PRI_NAT_SRC + 10
 const REGISTER: u32 = 1; // NFT_REG_1
-/// What the longest tunnel takes of a packet: an IPv6 header, UDP, and GUE with a remote checksum.
+/// The largest tunnel overhead: an IPv6 header, UDP, and GUE with a remote checksum.
 const TUNNEL_BYTES: u32 = 60;
 const TCP_HEADER_BYTES: u32 = 20;
-/// What every machine takes (RFC 9293 §3.7.1): where the link has less room than that, this is no help.
+/// The MSS that every host must accept (RFC 9293 §3.7.1). Clamping cannot help a smaller link.
 const LEAST: u32 = 536;
-/// `SYN` among the flags of TCP, which are byte 13 of its header (RFC 9293 §3.1).
+/// `SYN` in the TCP flags, which are byte 13 of the header (RFC 9293 §3.1).
 const SYN: u8 = 0x02;
 
-/// What a family's packets and numbers look like.
+/// Per-family constants.
 struct Shape {
     /// `NFPROTO_*`
     protocol: u8,
-    /// Where the source address is in the header (RFC 791, RFC 8200), and its length.
+    /// Offset and length of the source address (RFC 791, RFC 8200).
     address: [u32; 2],
-    /// nft's own number of the type.
+    /// nft's type number for addresses.
     kind: u32,
     header_bytes: u32,
 }
@@ -53,14 +54,14 @@ const fn shape(family: Family) -> Shape {
     }
 }
 
-/// The VIPs whose clients are told the size that fits what comes by this interface.
+/// The VIPs whose MSS is clamped to fit this interface's current MTU.
 pub fn vips(family: Family, interface: &str) -> Result<BTreeSet<IpAddr>, NftError> {
     let size = segment_bytes(family, mtu(interface));
     let found = keys(shape(family).protocol, &table_of(interface), &set_name(size))?;
     Ok(found.iter().filter_map(|key| address(key)).collect())
 }
 
-/// The clients of these VIPs, and of no others, are told a size that fits what comes by this interface. None: the table goes.
+/// Replaces the VIPs whose MSS is clamped for this interface. An empty set removes the table.
 pub fn set_vips(family: Family, interface: &str, vips: &BTreeSet<IpAddr>) -> Result<(), NftError> {
     let size = segment_bytes(family, mtu(interface));
     Socket::open()?.commit(|first| batch(family, &table_of(interface), size, vips, first))
@@ -70,7 +71,7 @@ fn table_of(interface: &str) -> String {
     format!("lvs-agent-mss-{interface}")
 }
 
-/// That of Ethernet where the interface is gone.
+/// Falls back to Ethernet's 1500 if the interface is gone.
 fn mtu(interface: &str) -> u32 {
     let read = fs::read_to_string(format!("/sys/class/net/{interface}/mtu")).ok();
     read.and_then(|text| text.trim_end().parse().ok()).unwrap_or(1500)
@@ -81,8 +82,8 @@ fn segment_bytes(family: Family, mtu: u32) -> u16 {
     u16::try_from(room.max(LEAST)).unwrap_or(u16::MAX)
 }
 
-/// The name has the size, so that a table for another MTU is replaced. So is the table of an older
-/// version, which hooks output only and calls its set `vips-` and the size.
+/// The name includes the size, so a table for another MTU reads as empty and is replaced. So does
+/// an older release's table, which hooks only output and names its set `vips-SIZE`.
 fn set_name(size: u16) -> String {
     format!("mss-{size}")
 }
@@ -103,7 +104,7 @@ fn batch(family: Family, table: &str, size: u16, vips: &BTreeSet<IpAddr>, first:
     let expressions = [
         load(REGISTER, 1, offset, length),
         lookup(REGISTER, &name, 1, false),
-        // Of other protocols this is something else, and the last expression does nothing to them.
+        // For other protocols this byte is unrelated, but the last expression ignores them.
         load(REGISTER, 2, 13, 1),
         bitwise(REGISTER, &[SYN], &[0]),
         compare(REGISTER, Operator::NotEqual, &[0]),
@@ -115,7 +116,8 @@ fn batch(family: Family, table: &str, size: u16, vips: &BTreeSet<IpAddr>, first:
     batch.end()
 }
 
-/// `NFTA_EXTHDR_*` with `NFT_EXTHDR_OP_TCPOPT`: the register to the option `maxseg` of TCP, number 2 (RFC 9293 §3.2), behind its kind and its length.
+/// `NFTA_EXTHDR_*` with `NFT_EXTHDR_OP_TCPOPT`: writes the register to the value of TCP option 2,
+/// `maxseg` (RFC 9293 §3.2).
 fn set_maxseg() -> Attributes {
     let of = number(number(Attributes::default().put(2, &[2]), 3, 2), 4, 2);
     expression("exthdr", &number(number(of, 6, 1), 7, REGISTER))
@@ -126,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_segment_with_all_its_headers_fits_into_the_link() {
+    fn mss_leaves_room_for_all_headers() {
         assert_eq!([Family::V4, Family::V6].map(|family| segment_bytes(family, 1500)), [1400, 1380]);
         assert_eq!(segment_bytes(Family::V4, 65536), 65436);
         assert_eq!(segment_bytes(Family::V4, 500), 536);

@@ -1,4 +1,4 @@
-//! An nfnetlink socket: one transaction at a time, whose result is there when the system call that sends it returns.
+//! A synchronous nfnetlink socket. The kernel completes each transaction within the send call.
 
 use super::batch::{Batch, write_message};
 use crate::kernel::{
@@ -9,29 +9,29 @@ use netlink_packet_core::{NLM_F_DUMP, NLM_F_REQUEST};
 use netlink_sys::{Socket as Netlink, SocketAddr, protocols::NETLINK_NETFILTER};
 use std::io;
 
-/// A batch has under 30 bytes for each element, four elements for each of 1024 VIPs with a few addresses.
+/// A batch takes under 30 bytes per element. This fits four elements for each address of 1024 VIP
+/// groups with a few addresses each.
 const SEND_BUFFER_BYTES: usize = 1 << 20;
-/// Answers to a batch that is wrong everywhere: one for each of its messages.
+/// Room for an error response to every message of a batch.
 const RECEIVE_BUFFER_BYTES: usize = 1 << 20;
-/// An acknowledgement is under 1 KiB: the request comes back as its header alone.
+/// An acknowledgement is under 1 KiB, since it echoes only the request's header.
 const ANSWER_BYTES: usize = 8 * 1024;
-/// The kernel fills up to 32 KiB with a part of a list.
+/// The largest datagram of a dump.
 const PART_BYTES: usize = 32 * 1024;
 const NLMSG_DONE: u16 = 3;
-/// Datagrams that are read for one batch or list, old ones included.
+/// The limit on datagrams read per batch or dump, stale ones included.
 const MOST_ANSWERS: usize = 4096;
 
-/// Why nftables could not be read or changed.
+/// An nftables operation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum NftError {
-    /// The socket.
     #[error("cannot {0} for nftables")]
     Socket(&'static str, #[source] io::Error),
-    /// The kernel did nothing of the batch.
-    #[error("the kernel refuses a table of the agent in nftables{}", said(.0))]
+    /// The kernel rejected the whole batch.
+    #[error("the kernel rejected the agent's nftables request{}", said(.0))]
     Refused(KernelRefusal, #[source] io::Error),
-    /// It said nothing, or what is not understood.
-    #[error("the kernel does not say what became of a change in nftables")]
+    /// The response was missing or could not be parsed.
+    #[error("no valid response from the kernel to an nftables request")]
     Unanswered(#[source] Option<DataPlaneError>),
 }
 
@@ -50,10 +50,9 @@ impl NftError {
     }
 }
 
-/// See the file's first line.
 pub struct Socket {
     inner: Netlink,
-    /// Of the next message.
+    /// The sequence number of the next message.
     sequence: u32,
     buffer: Vec<u8>,
 }
@@ -68,16 +67,17 @@ impl Socket {
         inner.set_non_blocking(true).map_err(failed)?;
         inner.set_cap_ack(true).map_err(failed)?;
         inner.set_ext_ack(true).map_err(failed)?;
-        // Without CAP_NET_ADMIN nothing of this would work; the defaults are enough for hundreds of VIPs.
+        // Forcing needs CAP_NET_ADMIN, as does nftables itself. The defaults suffice for hundreds
+        // of VIPs.
         rustix::net::sockopt::set_socket_send_buffer_size_force(&inner, SEND_BUFFER_BYTES).ok();
         rustix::net::sockopt::set_socket_recv_buffer_size_force(&inner, RECEIVE_BUFFER_BYTES).ok();
         Ok(Self { inner, sequence: 1, buffer: Vec::with_capacity(ANSWER_BYTES) })
     }
 
-    /// Has the kernel do a batch, made with the number of its first message.
+    /// Commits the batch that `make` builds from a starting sequence number.
     ///
-    /// The kernel works through it within `send`, and its answers are in the receive buffer afterwards: there is nothing to wait for. It waits itself for
-    /// another transaction of this network namespace that is under way.
+    /// The kernel processes it within `send`, so the responses are buffered on return. `send`
+    /// blocks while another transaction runs in this network namespace.
     pub fn commit(&mut self, make: impl FnOnce(u32) -> Batch) -> Result<(), NftError> {
         let batch = make(self.sequence);
         self.sequence = batch.last.wrapping_add(2);
@@ -88,7 +88,8 @@ impl Socket {
         self.result(&batch)
     }
 
-    /// Has `take` read every message of a list, without its `struct nfgenmsg`. The kernel has the next part ready whenever it is asked for one.
+    /// Dumps objects and passes each to `visit`, without its `struct nfgenmsg`. The kernel produces
+    /// each part on demand, so reads never block.
     pub fn list(
         &mut self,
         kind: u16,
@@ -99,7 +100,7 @@ impl Socket {
         let (mut request, asked) = (Vec::new(), self.sequence);
         write_message(&mut request, kind, NLM_F_REQUEST | NLM_F_DUMP, asked, (family, 0), attributes);
         self.sequence = asked.wrapping_add(1);
-        self.inner.send(&request, 0).map_err(|source| NftError::Socket("ask for a list", source))?;
+        self.inner.send(&request, 0).map_err(|source| NftError::Socket("request a list", source))?;
         let unread = |error| NftError::Unanswered(Some(error));
         for _ in 0..MOST_ANSWERS {
             let mut part = Vec::with_capacity(PART_BYTES);
@@ -145,7 +146,7 @@ impl Socket {
         }
     }
 
-    /// The first refusal, or the acknowledgement of the last message, which the kernel sends when it has done all.
+    /// Returns the first error, or success if the last message was acknowledged.
     fn result(&mut self, batch: &Batch) -> Result<(), NftError> {
         let (mut refusal, mut is_done) = (None, false);
         for _ in 0..MOST_ANSWERS {
@@ -154,12 +155,12 @@ impl Socket {
                 Ok(_) => (),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-                Err(source) => return Err(NftError::Socket("see a change acknowledged", source)),
+                Err(source) => return Err(NftError::Socket("receive an acknowledgement", source)),
             }
             for frame in frames(&self.buffer) {
                 let frame = frame.map_err(|error| NftError::Unanswered(Some(error)))?;
                 if frame.sequence.wrapping_sub(batch.first) > batch.last.wrapping_sub(batch.first).wrapping_add(1) {
-                    continue; // of a batch that was given up
+                    continue; // from an abandoned batch
                 }
                 match frame.acknowledgement() {
                     None => (),

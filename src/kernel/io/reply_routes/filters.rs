@@ -1,4 +1,4 @@
-//! Keeps the reply filters of a NAT server, and finds out what the kernel supports.
+//! Manages the reply filters of a NAT server, and detects what the kernel supports.
 //!
 //! Rules are not decoded. The installed filter is recorded in the data directory, and counts as
 //! present while the table has its fingerprint.
@@ -31,7 +31,7 @@ const RECORD_BYTES: u64 = 64 << 20;
 pub struct ReplyFilters {
     record: PathBuf,
     written: BTreeMap<Family, (Fingerprint, Arc<ReplyFilter>)>,
-    /// It stays until the worker restarts.
+    /// Kept until the worker restarts.
     limit: Option<FilterLimit>,
 }
 
@@ -45,8 +45,8 @@ impl ReplyFilters {
         Self { record, written: written.collect(), limit: None }
     }
 
-    /// The present state. A machine that is no NAT server is spared all of it, so that looking
-    /// does not load nftables there.
+    /// Reads the current state. Returns early on a host that is not a NAT server, to avoid loading
+    /// nftables there.
     pub fn observe(&self, has_routes: bool, addresses: &[InstalledAddress]) -> ReturnPathState {
         let mut state = ReturnPathState { limit: self.limit.clone(), ..ReturnPathState::default() };
         if !has_routes && self.written.is_empty() {
@@ -64,7 +64,7 @@ impl ReplyFilters {
         state
     }
 
-    /// Installs a filter. A refusal that waiting cannot cure is remembered as a limit.
+    /// Installs a filter. A permanent rejection is remembered as a limit.
     pub fn install(&mut self, family: Family, filter: &Arc<ReplyFilter>) -> Result<(), NftError> {
         // The first attempt fails if a firewall flushes the ruleset at the same time.
         let installed = reply::install(family, filter).or_else(|_| reply::install(family, filter));

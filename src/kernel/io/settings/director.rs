@@ -18,7 +18,7 @@ use std::{
     sync::{MutexGuard, PoisonError},
 };
 
-const MALFORMED: DataPlaneError = DataPlaneError::Malformed("an element that fits no set");
+const MALFORMED: DataPlaneError = DataPlaneError::Malformed("set element matches no set");
 
 /// The kind of setting that a name stands for.
 #[derive(Clone, Copy)]
@@ -54,7 +54,8 @@ impl Settings {
     pub(super) async fn director_value(&self, name: &str, setting: DirectorSetting) -> Result<String, DataPlaneError> {
         match setting {
             DirectorSetting::SourceNat(family) => source_nat::read(family).map_err(unchanged("read the source NAT table")),
-            // Forwarding does not need this table, so a kernel that refuses it is not asked again and again.
+            // Forwarding works without this table, so do not keep retrying on a kernel that rejects
+            // it.
             DirectorSetting::LocalClients(_) if self.local_clients_error().is_some() => {
                 Ok(self.record()?.and_then(|mut record| record.values.remove(name)).map(|(_, ours)| ours).unwrap_or_default())
             }
@@ -81,7 +82,7 @@ impl Settings {
                 Ok(())
             }
             DirectorSetting::VrfNetworks(family) => {
-                let networks = values(value, "a network without its table")?;
+                let networks = values(value, "VRF network without a table")?;
                 self.addresses.set_vrf_networks(family, &networks).await.map_err(DataPlaneError::Addresses)
             }
         }

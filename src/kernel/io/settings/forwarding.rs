@@ -4,10 +4,10 @@
 //! inverts `all/accept_redirects` (`inet_forward_change` in net/ipv4/devinet.c), and switching IPv6
 //! off clears `force_forwarding`.
 //!
-//! IPv4 forwards by the interfaces' values, so these are recorded and put back at the end. IPv6
-//! forwards by `all` alone; an interface's value only decides whether it behaves as a router, which
-//! ignores router advertisements. So those values are put back at once: every interface, also one
-//! that appears later, keeps learning routes as it did before.
+//! IPv4 forwards by the per-interface values, so these are recorded and restored at the end. IPv6
+//! forwards by `all` alone. An interface's value only decides whether it behaves as a router, which
+//! ignores router advertisements. Those values are therefore restored at once, so that every
+//! interface, including later ones, keeps learning routes.
 
 use super::{Former, Settings, failed};
 use crate::kernel::{DataPlaneError, Family, settings::forwarding::FORWARDING};
@@ -26,8 +26,8 @@ pub(super) fn switched_by(name: &str) -> Option<Family> {
 }
 
 impl Former {
-    /// Whether the agent has left all IPv6 interfaces as routers: an older version did, and so does
-    /// a crash while switching.
+    /// Returns true if the agent has left all IPv6 interfaces as routers, as an older release or a
+    /// crash while switching does.
     pub(super) fn has_unwanted_routers(&self) -> bool {
         self.values.get(IPV6).is_some_and(|(former, _)| former == "0") && !self.side_effects.contains_key(IPV6)
     }
@@ -71,7 +71,8 @@ impl Settings {
         }
     }
 
-    /// Returns the switch to `former`, and with it each affected sysctl that nobody else has changed.
+    /// Resets the switch to `former`, along with each affected sysctl that no other program has
+    /// changed.
     pub(super) fn stop_forwarding(
         &self,
         family: Family,

@@ -1,7 +1,7 @@
-//! The two files in which commit 2ff94a5 kept the original values of sysctls.
+//! Reads the two files in which release 2ff94a5 kept the original values of sysctls.
 //!
-//! They are read together with `former-settings.json`, and removed when that is next written. So
-//! no step has to run first, and a crash in between loses no value.
+//! They are read together with `former-settings.json`, and removed when that is next written. No
+//! migration step has to run first, and a crash in between loses no value.
 
 use super::Former;
 use crate::base::io::durable::{self, FileFault};
@@ -29,7 +29,8 @@ fn value_set(name: &str) -> Option<&'static str> {
     }
 }
 
-/// The files' contents in today's form. One that cannot be decoded is ignored, as 2ff94a5 did.
+/// The files' contents in the current format. A file that cannot be decoded is ignored, as in
+/// 2ff94a5.
 pub(super) fn read(data_dir: &Path) -> Result<Vec<Former>, FileFault> {
     let mut records = Vec::new();
     for (file, directory) in FILES {

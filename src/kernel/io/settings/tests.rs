@@ -1,11 +1,11 @@
-//! Settings on files that look like the kernel's.
+//! Tests of settings against a fake /proc/sys.
 
 use super::*;
 
 const IGNORE: &str = "net/ipv4/conf/all/arp_ignore";
 const ANNOUNCE: &str = "net/ipv4/conf/all/arp_announce";
 
-/// A directory that looks like `/proc/sys` and a data directory, gone at the end of the test.
+/// A fake `/proc/sys` and a data directory, removed on drop.
 struct Machine {
     root: PathBuf,
     settings: Settings,
@@ -33,7 +33,7 @@ impl Machine {
         fs::write(self.settings.directory.join(name), value.to_string()).unwrap();
     }
 
-    /// The present and the former value of one.
+    /// The current and the original value of a sysctl.
     async fn of(&self, name: &str) -> (i64, Option<i64>) {
         let number = |text: &String| text.parse().unwrap();
         let former = self.settings.former().unwrap();
@@ -48,7 +48,7 @@ impl Drop for Machine {
 }
 
 #[tokio::test]
-async fn a_setting_comes_and_goes_and_others_stay() {
+async fn restore_affects_only_its_setting() {
     let machine = Machine::new("comes-and-goes");
     machine.settings.set(IGNORE, "1").await.unwrap();
     machine.settings.set(ANNOUNCE, "2").await.unwrap();
@@ -61,11 +61,11 @@ async fn a_setting_comes_and_goes_and_others_stay() {
 }
 
 #[tokio::test]
-async fn our_own_values_are_never_taken_for_the_former_ones() {
+async fn own_values_never_become_the_original() {
     let machine = Machine::new("own");
     machine.by_hand(ANNOUNCE, 1);
     machine.settings.set(ANNOUNCE, "2").await.unwrap();
-    machine.by_hand(ANNOUNCE, 0); // and put back:
+    machine.by_hand(ANNOUNCE, 0); // drift, corrected below
     machine.settings.set(ANNOUNCE, "2").await.unwrap();
     machine.settings.set(ANNOUNCE, "2").await.unwrap();
     machine.settings.restore(ANNOUNCE).await.unwrap();
@@ -73,7 +73,7 @@ async fn our_own_values_are_never_taken_for_the_former_ones() {
 }
 
 #[tokio::test]
-async fn what_an_operator_has_chosen_since_then_stays() {
+async fn restore_keeps_an_operators_later_value() {
     let machine = Machine::new("chosen");
     machine.settings.set(ANNOUNCE, "2").await.unwrap();
     machine.by_hand(ANNOUNCE, 1);
@@ -82,7 +82,7 @@ async fn what_an_operator_has_chosen_since_then_stays() {
 }
 
 #[tokio::test]
-async fn a_value_that_the_kernel_itself_has_switched_is_still_ours() {
+async fn value_switched_by_the_kernel_is_still_restored() {
     let machine = Machine::new("switched");
     let drop_entry = "net/ipv4/vs/drop_entry";
     fs::create_dir_all(machine.settings.directory.join(IPVS_SYSCTLS)).unwrap();
@@ -95,7 +95,7 @@ async fn a_value_that_the_kernel_itself_has_switched_is_still_ours() {
 }
 
 #[tokio::test]
-async fn a_record_of_a_former_boot_is_void() {
+async fn record_of_an_earlier_boot_is_ignored() {
     let machine = Machine::new("reboot");
     machine.by_hand(ANNOUNCE, 1);
     machine.settings.set(ANNOUNCE, "2").await.unwrap();
@@ -107,7 +107,7 @@ async fn a_record_of_a_former_boot_is_void() {
 }
 
 #[tokio::test]
-async fn nothing_is_changed_when_the_former_value_cannot_be_kept() {
+async fn set_fails_if_the_original_cannot_be_saved() {
     let machine = Machine::new("disk");
     let settings = Settings { record: machine.root.join("no-such-directory").join(RECORD), ..machine.settings.clone() };
     assert!(matches!(settings.set(IGNORE, "1").await, Err(DataPlaneError::File { doing: "write", .. })));
@@ -115,7 +115,7 @@ async fn nothing_is_changed_when_the_former_value_cannot_be_kept() {
 }
 
 #[tokio::test]
-async fn all_that_ipvs_has_is_read_and_what_is_not_there_cannot_be_set() {
+async fn all_ipvs_sysctls_are_read_and_missing_ones_fail() {
     let machine = Machine::new("ipvs");
     assert!(matches!(machine.settings.set("net/ipv4/vs/conntrack", "1").await, Err(DataPlaneError::File { doing: "find", .. })));
     fs::create_dir_all(machine.settings.directory.join(IPVS_SYSCTLS)).unwrap();
@@ -126,12 +126,12 @@ async fn all_that_ipvs_has_is_read_and_what_is_not_there_cannot_be_set() {
     let expected = [("of_a_newer_kernel", "7"), ("sync_threshold", "3 50")];
     assert_eq!(of_ipvs, expected.map(|(name, value)| (format!("{IPVS_SYSCTLS}/{name}"), value.to_owned())));
     machine.settings.set("net/ipv4/vs/of_a_newer_kernel", "8").await.unwrap();
-    fs::remove_dir_all(machine.settings.directory.join(IPVS_SYSCTLS)).unwrap(); // the module is gone
+    fs::remove_dir_all(machine.settings.directory.join(IPVS_SYSCTLS)).unwrap(); // the module is unloaded
     machine.settings.restore("net/ipv4/vs/of_a_newer_kernel").await.unwrap();
 }
 
 #[tokio::test]
-async fn the_interface_of_a_vlan_has_a_dot_in_its_name() {
+async fn interface_names_may_contain_dots() {
     let (machine, redirects) = (Machine::new("vlan"), "net/ipv4/conf/eth0.100/send_redirects");
     fs::create_dir_all(machine.settings.directory.join("net/ipv4/conf/eth0.100")).unwrap();
     machine.by_hand(redirects, 1);
@@ -139,7 +139,7 @@ async fn the_interface_of_a_vlan_has_a_dot_in_its_name() {
     assert_eq!(machine.of(redirects).await, (0, Some(1)));
 }
 
-/// A machine on which commit 2ff94a5 has changed two sysctls.
+/// A machine on which release 2ff94a5 has changed two sysctls.
 fn with_legacy_record(name: &str) -> Machine {
     let machine = Machine::new(name);
     let record = r#"{"version": 1, "boot": "first", "values": {"all/arp_ignore": 0, "all/arp_announce": 1}}"#;

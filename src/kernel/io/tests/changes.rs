@@ -1,4 +1,4 @@
-//! What a real kernel tells of interfaces and addresses (see `lab.rs`).
+//! Tests of link and address events on a real kernel.
 
 use super::lab::{lab, run};
 use crate::kernel::io::{
@@ -19,12 +19,12 @@ fn taken(changes: &mut Changes) -> Vec<Change> {
     }
 }
 
-/// The state of an interface, once it is that.
+/// Waits until the interface reaches the wanted state.
 async fn becomes(changes: &mut Changes, interface: u32, wanted: LinkState) {
     let is_told =
         |change: &Change| matches!(change, Change::Link { index, state, .. } if *index == interface && *state == wanted);
     loop {
-        tokio::time::timeout(Duration::from_secs(3), changes.readable()).await.expect("the kernel tells of it").unwrap();
+        tokio::time::timeout(Duration::from_secs(3), changes.readable()).await.expect("the kernel sends an event").unwrap();
         if taken(changes).iter().rfind(|change| matches!(change, Change::Link { .. })).is_some_and(is_told) {
             return;
         }
@@ -32,7 +32,7 @@ async fn becomes(changes: &mut Changes, interface: u32, wanted: LinkState) {
 }
 
 #[tokio::test]
-async fn what_is_done_to_addresses_and_links_is_told_and_the_former_before_it_is_acknowledged() {
+async fn address_and_link_changes_produce_events() {
     if lab("changes").is_none() {
         return;
     }
@@ -65,7 +65,7 @@ async fn what_is_done_to_addresses_and_links_is_told_and_the_former_before_it_is
 }
 
 #[tokio::test]
-async fn more_than_fits_is_told_to_be_lost() {
+async fn overflow_is_reported_as_lost() {
     if lab("changes-lost").is_none() {
         return;
     }
@@ -83,7 +83,7 @@ async fn more_than_fits_is_told_to_be_lost() {
 }
 
 #[tokio::test]
-async fn a_machines_own_address_stays_when_a_vip_is_taken_off_in_whose_subnet_it_came_second() {
+async fn secondary_address_survives_vip_removal() {
     if lab("secondaries").is_none() {
         return;
     }

@@ -1,5 +1,6 @@
-//! For tests that want a real kernel with IPVS. They need root, and an empty network namespace of their own:
-//! `LVS_LAB=1 ip netns exec NAMESPACE TEST-BINARY --exact TEST --nocapture`. Without `LVS_LAB` they say that they skip.
+//! Support for tests that need a real kernel with IPVS, root, and an empty network namespace:
+//! `LVS_LAB=1 ip netns exec NAMESPACE TEST-BINARY --exact TEST --nocapture`. Without `LVS_LAB` they
+//! are skipped.
 
 use std::{
     fs,
@@ -7,7 +8,7 @@ use std::{
     process::Command,
 };
 
-/// A data directory; `None` outside of the lab.
+/// Prepares the lab and returns a data directory. `None` outside the lab.
 pub fn lab(test: &str) -> Option<PathBuf> {
     if std::env::var_os("LVS_LAB").is_none() {
         eprintln!("SKIPPED {test}: needs a kernel with IPVS and root; set LVS_LAB=1 in the lab");
@@ -15,11 +16,11 @@ pub fn lab(test: &str) -> Option<PathBuf> {
     }
     let dir = std::env::temp_dir().join(format!("lvs-agent-{test}-{}", std::process::id()));
     fs::create_dir_all(&dir).unwrap();
-    run("ip link set lo up"); // without a routing table the kernel takes no destination (EINVAL)
+    run("ip link set lo up"); // without a routing table the kernel rejects destinations (EINVAL)
     Some(dir)
 }
 
-/// A figure for people.
+/// Prints a measurement.
 pub fn say(line: &str) {
     println!("LAB {line}");
 }
@@ -35,7 +36,7 @@ pub fn sysctls() -> Vec<String> {
     ["conf/all/arp_ignore", "conf/lo/arp_ignore", "conf/all/arp_announce", "conf/lo/arp_announce"].map(sysctl).to_vec()
 }
 
-/// `expire_nodest_conn` and `conn_reuse_mode`; they are there once IPVS is loaded.
+/// `expire_nodest_conn` and `conn_reuse_mode`, which exist once IPVS is loaded.
 pub fn ipvs_sysctls() -> [String; 2] {
     ["vs/expire_nodest_conn", "vs/conn_reuse_mode"].map(sysctl)
 }

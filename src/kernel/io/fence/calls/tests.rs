@@ -92,7 +92,7 @@ fn closes_at_the_end_of_the_lease() {
         assert!(answers_arp() && arrives(VIP) && arrives(VIP6));
     }
     let until = renew(&mut fence, 300);
-    assert_eq!((generation(), fence.fallback()), (before, None), "renewals are no transactions");
+    assert_eq!((generation(), fence.fallback()), (before, None), "renewals must not use transactions");
     sleep_until(until.saturating_sub(Duration::from_millis(70)));
     assert!(answers_arp());
     sleep_until(until);

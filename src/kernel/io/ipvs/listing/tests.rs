@@ -1,4 +1,4 @@
-//! Against bytes made by others: `ipvsadm` 1.31 and Linux 7.3, captured with `strace -xx` (payloads behind `struct nlmsghdr`).
+//! Checks against netlink payloads captured from `ipvsadm` 1.31 on Linux 7.3 with `strace -xx`.
 
 use super::{
     super::wire::tests::{bytes, payload},
@@ -6,13 +6,13 @@ use super::{
 };
 use crate::{kernel::IpvsStep, model::Protocol};
 
-/// `ipvsadm --set 900 120 301`: the request.
+/// The request of `ipvsadm --set 900 120 301`.
 const SET_TIMEOUTS: &str = "0c01000008000400840300000800050078000000080006002d010000";
-/// `ipvsadm -L --timeout`, after `--set 0 0 77`: the answer.
+/// The response to `ipvsadm -L --timeout` after `--set 0 0 77`.
 const TIMEOUTS: &str = "0c01000008000400840300000800050078000000080006004d000000";
 
 #[test]
-fn a_timeout_is_written_as_ipvsadm_writes_it_and_the_others_are_left_out() {
+fn single_timeout_request_matches_ipvsadm() {
     let theirs = bytes(SET_TIMEOUTS);
     for (attribute, seconds) in TIMEOUT_ATTRIBUTES.into_iter().zip([900, 120, 301]) {
         let ours = payload(&one_timeout(0x16, attribute, seconds), 0x16, 0x5);
@@ -24,12 +24,12 @@ fn a_timeout_is_written_as_ipvsadm_writes_it_and_the_others_are_left_out() {
 }
 
 #[test]
-fn timeouts_of_the_kernel_are_read() {
+fn parses_kernel_timeouts() {
     assert_eq!(read_timeouts(&bytes(TIMEOUTS)).unwrap(), Timeouts { tcp: 900, tcp_fin: 120, udp: 77 });
 }
 
 #[test]
-fn wide_counters_count_more_than_narrow_ones() {
+fn wide_counters_override_narrow_ones() {
     let narrow = Attributes::default().put_u32(1, 7).put_u32(10, 9);
     let wide = Attributes::default().put(1, &(1_u64 << 40).to_ne_bytes());
     let inner = Attributes::default().nest(10, &narrow).nest(12, &wide);
@@ -38,10 +38,10 @@ fn wide_counters_count_more_than_narrow_ones() {
 }
 
 #[test]
-fn counters_are_zeroed_of_the_service_that_is_named_or_of_all() {
+fn zero_targets_one_service_or_all() {
     let key = ServiceKey::Address { protocol: Protocol::Tcp, address: [10, 0, 0, 100].into(), port: 80 };
     let removed = payload(&wire::change(0x16, &IpvsStep::RemoveService(key))[0], 0x16, 0x5);
     let zeroed = payload(&wire::zero(0x16, Some(&key)), 0x16, 0x5);
-    assert_eq!((zeroed[0], &zeroed[1..]), (command::ZERO, &removed[1..]), "it is named as one that is to go");
+    assert_eq!((zeroed[0], &zeroed[1..]), (command::ZERO, &removed[1..]), "the service is identified as in a removal");
     assert_eq!(payload(&wire::zero(0x16, None), 0x16, 0x5), [command::ZERO, 1, 0, 0]);
 }

@@ -1,4 +1,4 @@
-//! The text's parts that matter, those that do not, and what the text of given tables is.
+//! Tests of which parts of /proc/net/ip_vs affect a summary, and of predicting it from tables.
 
 use super::*;
 use crate::{
@@ -26,14 +26,14 @@ fn mark(family: Family) -> ServiceKey {
 }
 
 #[tokio::test]
-async fn connections_change_nothing_and_everything_else_does() {
+async fn only_connection_counts_are_ignored() {
     let table = |service: &str, dest: &str| format!("{HEAD}{service}\n{dest}\n");
     let (service, dest) = ("TCP  0A000064:0050 wlc ", "  -> 0A000015:0050      Route   1      0          0         ");
     let first = of("first", &table(service, dest)).await;
     for busy in [
         table(service, "  -> 0A000015:0050      Route   1      17         0         "),
         table(service, "  -> 0A000015:0050      Route   1      1234567890 99999     "),
-        // The table of connections grows with their number.
+        // The connection table grows with load.
         table(service, dest).replace("size=4096", "size=8192"),
     ] {
         assert_eq!(of("busy", &busy).await, first);
@@ -52,7 +52,7 @@ async fn connections_change_nothing_and_everything_else_does() {
     }
 }
 
-/// 500 services of ten servers each, of which the last one of the service at port 499 has this weight.
+/// 500 services with ten servers each. The very last server has weight `last`.
 fn long(last: u32) -> String {
     let weight = |service, host| if (service, host) == (499, 9) { last } else { 1 };
     let dest = |service, host| format!("  -> 0A0000{host:02X}:0050      Route   {}      0          0\n", weight(service, host));
@@ -61,7 +61,7 @@ fn long(last: u32) -> String {
 }
 
 #[tokio::test]
-async fn a_long_text_is_read_to_its_end_and_tells_which_service_differs() {
+async fn large_file_is_read_fully_and_pinpoints_the_change() {
     assert!(long(1).len() > 2 * PIECE);
     let (one, other) = (of("long", &long(1)).await, of("longer", &long(2)).await);
     assert_eq!(one.differences(&one), [].into());
@@ -69,7 +69,7 @@ async fn a_long_text_is_read_to_its_end_and_tells_which_service_differs() {
 }
 
 #[tokio::test]
-async fn a_service_that_is_missing_in_a_text_or_there_twice_differs_and_no_other_does() {
+async fn missing_or_duplicate_service_differs_alone() {
     let services = ["TCP  0A000064:0050 wlc \n", "UDP  0A000064:0035 rr \n", "FWM  00000012 rr \n"];
     let whole = of("whole", &services.concat()).await;
     for (torn, differing) in [
@@ -82,7 +82,7 @@ async fn a_service_that_is_missing_in_a_text_or_there_twice_differs_and_no_other
     }
 }
 
-/// As a Linux 7.3 whose clock ticks a hundred times a second writes the tables of the next test, which `ipvsadm` made.
+/// The tables of the next test, created with `ipvsadm`, as printed by Linux 7.3 with `HZ=100`.
 const TABLES: &str = "IP Virtual Server version 1.2.1 (size=256)
 Prot LocalAddress:Port Scheduler Flags
   -> RemoteAddress:Port Forward Weight ActiveConn InActConn
@@ -98,7 +98,7 @@ TCP  0A000064:0050 wlc  \n\
   -> 0A000015:0050      Route   3      0          0         \n";
 
 #[tokio::test]
-async fn the_text_of_tables_is_known_without_the_kernel() {
+async fn predicted_summary_matches_the_kernel_file() {
     let (dr, nat, tunnel) = (ForwardMethod::Dr, ForwardMethod::Nat, ForwardMethod::Tun(Tunnel::Ipip));
     let plain = |scheduler: Scheduler| ServiceOptions::plain(&scheduler, Family::V4);
     let persistent = |scheduler: Scheduler, family, seconds| {

@@ -1,4 +1,5 @@
-//! Against bytes made by others: `ipvsadm` 1.31 and Linux 6.1 on x86-64, captured with `strace -xx` (payloads behind `struct nlmsghdr`).
+//! Checks against netlink payloads captured from `ipvsadm` 1.31 on Linux 6.1 (x86-64) with `strace
+//! -xx`.
 
 use super::super::frame::frames;
 use super::{
@@ -48,9 +49,9 @@ const REMOVE_DEST: &str = "\
     0c00070000000000ffffffff080008000000000008000900ffffffff6000028006000b0002000000140001000a090015000000000000000000000000\
     06000200005000000800030003000000080004000100000005000d000000000006000e000000000006000f0000000000080005000000000008000600\
     00000000";
-/// the kernel to `ipvsadm -Ln`: version
+/// Response to `ipvsadm -Ln`: the version.
 const INFO: &str = "0e01000008000100010201000800020000100000";
-/// the same: a UDP service with scheduler flags
+/// Response to `ipvsadm -Ln`: a UDP service with scheduler flags.
 const UDP_SERVICE: &str = "\
     010100005401010006000100020000000600020011000000140003000a0900640000000000000000000000000600040000350000070006006d680000\
     0c00070012000000ffffffff080008000000000008000900ffffffff60000a000800010000000000080002000000000008000300000000000c000400\
@@ -58,7 +59,7 @@ const UDP_SERVICE: &str = "\
     00000000a0000c000c000100000000000000000004000b000c000200000000000000000004000b000c000300000000000000000004000b000c000400\
     000000000000000004000b000c000500000000000000000004000b000c000600000000000000000004000b000c000700000000000000000004000b00\
     0c000800000000000000000004000b000c000900000000000000000004000b000c000a000000000000000000";
-/// the same: a TCP service
+/// Response to `ipvsadm -Ln`: a TCP service.
 const TCP_SERVICE: &str = "\
     010100005401010006000100020000000600020006000000140003000a090064000000000000000000000000060004000050000008000600776c6300\
     0c00070002000000ffffffff080008000000000008000900ffffffff60000a000800010000000000080002000000000008000300000000000c000400\
@@ -66,7 +67,7 @@ const TCP_SERVICE: &str = "\
     00000000a0000c000c000100000000000000000004000b000c000200000000000000000004000b000c000300000000000000000004000b000c000400\
     000000000000000004000b000c000500000000000000000004000b000c000600000000000000000004000b000c000700000000000000000004000b00\
     0c000800000000000000000004000b000c000900000000000000000004000b000c000a000000000000000000";
-/// the same: a service by firewall mark
+/// Response to `ipvsadm -Ln`: a firewall mark service.
 const FWMARK_SERVICE: &str = "\
     010100003c0101000600010002000000080005004d00000007000600727200000c00070002000000ffffffff080008000000000008000900ffffffff\
     64000a0008000100000000000800020000000000080003000000000004000b000c000400000000000000000004000b000c0005000000000000000000\
@@ -74,7 +75,7 @@ const FWMARK_SERVICE: &str = "\
     0c000200000000000000000004000b000c000300000000000000000004000b000c000400000000000000000004000b000c0005000000000000000000\
     04000b000c000600000000000000000004000b000c000700000000000000000004000b000c000800000000000000000004000b000c00090000000000\
     0000000004000b000c000a000000000000000000";
-/// the same: a destination
+/// Response to `ipvsadm -Ln`: a destination.
 const DEST: &str = "\
     050100007c010200140001000a09001500000000000000000000000006000200005000000800030003000000080004000000000005000d0000000000\
     06000e000000000006000f0000000000080005000a000000080006000500000008000700000000000800080000000000080009000000000006000b00\
@@ -83,7 +84,7 @@ const DEST: &str = "\
     04000b000c000200000000000000000004000b000c000300000000000000000004000b000c000400000000000000000004000b000c00050000000000\
     0000000004000b000c000600000000000000000004000b000c000700000000000000000004000b000c000800000000000000000004000b000c000900\
     000000000000000004000b000c000a000000000000000000";
-/// `ipvsadm -Ln: question for destinations`
+/// Request of `ipvsadm -Ln`: dump destinations.
 const DUMP_DESTS: &str = "\
     080100003000018006000100020000000600020006000000140003000a0900640000000000000000000000000600040000500000";
 
@@ -93,7 +94,7 @@ pub(in super::super) fn bytes(hex: &str) -> Vec<u8> {
     hex.as_bytes().chunks(2).map(|pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap()).collect()
 }
 
-/// A request's payload, after a look at its header.
+/// Checks a request's header and returns its payload.
 pub(in super::super) fn payload(request: &Request, kind: u16, flags: u16) -> Vec<u8> {
     let bytes: Vec<u8> = request.numbered(77).collect();
     let frames: Vec<_> = frames(&bytes).map(Result::unwrap).collect();
@@ -122,12 +123,13 @@ fn plain(scheduler: Scheduler) -> ServiceOptions {
     ServiceOptions::plain(&scheduler, Family::V4)
 }
 
-/// The attributes within an attribute.
+/// The nested attributes of `kind`.
 fn inner(payload: &[u8], kind: u16) -> BTreeMap<u16, Vec<u8>> {
     attributes_of(nested(payload, kind).unwrap()).map(Result::unwrap).map(|(kind, value)| (kind, value.to_vec())).collect()
 }
 
-/// ipvsadm repeats the whole service and adds tunnel options, which the kernel does not need: ours must be a part of it, under the same command.
+/// Asserts the same command and a subset of ipvsadm's attributes. ipvsadm also sends the whole
+/// service and tunnel options, which the kernel does not need.
 fn assert_part_of(ours: &[u8], theirs: &[u8], nests: &[u16]) {
     assert_eq!(ours[..4], theirs[..4]);
     for kind in nests {
@@ -139,7 +141,7 @@ fn assert_part_of(ours: &[u8], theirs: &[u8], nests: &[u16]) {
 }
 
 #[test]
-fn services_are_written_as_ipvsadm_writes_them() {
+fn service_requests_match_ipvsadm() {
     let persistent =
         ServiceOptions { flags: 1, timeout_s: 360, netmask: u32::from_ne_bytes([255, 255, 255, 0]), ..plain(Scheduler::Sh) };
     let flagged = ServiceOptions { flags: 0x10, ..plain(Scheduler::Mh) };
@@ -150,7 +152,7 @@ fn services_are_written_as_ipvsadm_writes_them() {
 }
 
 #[test]
-fn destinations_are_written_as_ipvsadm_writes_them() {
+fn destination_requests_match_ipvsadm() {
     let both = [attribute::SERVICE, attribute::DEST];
     let limited = Dest { weight: 0, forward: Forward::Direct, upper_threshold: 10, lower_threshold: 5, conntrack: false };
     let seven = Dest::plain(Weight(7), ForwardMethod::Dr);
@@ -159,7 +161,7 @@ fn destinations_are_written_as_ipvsadm_writes_them() {
 }
 
 #[test]
-fn a_destination_is_quiesced_as_it_is_before_it_is_removed() {
+fn removal_first_sets_weight_zero() {
     let both = [attribute::SERVICE, attribute::DEST];
     let limited = Dest { weight: 7, forward: Forward::Direct, upper_threshold: 10, lower_threshold: 5, conntrack: false };
     let [edit, remove] = &change(FAMILY, &IpvsStep::RemoveDest(tcp(), server(), limited))[..] else { panic!("not two requests") };
@@ -168,18 +170,19 @@ fn a_destination_is_quiesced_as_it_is_before_it_is_removed() {
 }
 
 #[test]
-fn questions_are_written_as_ipvsadm_writes_them() {
+fn queries_match_ipvsadm() {
     assert_eq!(payload(&dump_dests(FAMILY, &tcp()), FAMILY, 0x301), bytes(DUMP_DESTS));
-    // A service is named in the same way, whether itself or its destinations are asked for.
+    // Both queries identify the service in the same way.
     let [command, rest @ ..] = &payload(&get_service(FAMILY, &tcp()), FAMILY, 0x5)[..] else { panic!("no command") };
     assert_eq!((*command, rest), (4, &bytes(DUMP_DESTS)[1..]));
-    // libnl says version 0 of the controller and pads the name differently; the attribute is the same.
+    // libnl sends controller version 0 and pads the name differently, but the attribute is the
+    // same.
     let ours = payload(&get_family(), 0x10, 0x5);
     assert_eq!(attributes_of(body(&ours).unwrap()).map(Result::unwrap).collect::<Vec<_>>(), [(2, &b"IPVS\0"[..])]);
 }
 
 #[test]
-fn services_of_the_kernel_are_read() {
+fn parses_kernel_services() {
     let flagged = ServiceOptions { flags: 0x10, ..plain(Scheduler::Mh) };
     assert_eq!(read_service(&bytes(TCP_SERVICE)).unwrap(), Listed::Service(tcp(), plain(Scheduler::Wlc)));
     assert_eq!(read_service(&bytes(UDP_SERVICE)).unwrap(), Listed::Service(udp(), flagged));
@@ -190,7 +193,7 @@ fn services_of_the_kernel_are_read() {
 }
 
 #[test]
-fn destinations_and_information_are_read() {
+fn parses_destination_info_and_family() {
     let limited = Dest { weight: 0, forward: Forward::Direct, upper_threshold: 10, lower_threshold: 5, conntrack: false };
     assert_eq!(read_dest(&bytes(DEST), &tcp()).unwrap(), (server(), limited));
     assert_eq!(read_info(&bytes(INFO)).unwrap(), (0x010201, 4096));
@@ -199,34 +202,34 @@ fn destinations_and_information_are_read() {
 }
 
 #[test]
-fn a_message_that_ends_anywhere_is_an_error_or_incomplete_but_never_a_wrong_entry() {
+fn truncated_entries_are_errors() {
     for (whole, keys) in [(bytes(TCP_SERVICE), 0), (bytes(DEST), 1)] {
         for end in 0..whole.len() {
             let cut = &whole[..end];
             let is_error = if keys == 0 { read_service(cut).is_err() } else { read_dest(cut, &tcp()).is_err() };
-            assert!(is_error, "{end} of {} bytes were taken for an entry", whole.len());
+            assert!(is_error, "{end} of {} bytes parsed as an entry", whole.len());
         }
     }
 }
 
 #[test]
-fn a_refusal_is_read_with_the_kernels_words_whether_capped_or_not() {
-    // NLMSG_ERROR(-3), capped: the request's header alone is given back, then NLMSGERR_ATTR_MSG.
+fn extended_ack_text_is_parsed_capped_or_not() {
+    // NLMSG_ERROR(-3), capped: only the request's header is echoed, then NLMSGERR_ATTR_MSG.
     let capped = bytes("30000000020000034d000000aabbccddfdffffff68000000160005004d000000aabbccdd09000100676f6e6500000000");
     let frame = frames(&capped).next().unwrap().unwrap();
     let refusal = frame.acknowledgement().unwrap().unwrap().unwrap_err();
     assert_eq!((refusal.errno, refusal.text.as_deref()), (3, Some("gone")));
-    // Whole: the request's 20 bytes, then the text.
+    // Not capped: the request's 20 bytes, then the text.
     let whole = bytes("34000000020000024d000000aabbccddfdffffff14000000160005004d000000aabbccdd0301000009000100676f6e6500000000");
     let frame = frames(&whole).next().unwrap().unwrap();
     assert_eq!(frame.acknowledgement().unwrap().unwrap().unwrap_err().text.as_deref(), Some("gone"));
-    // Without the flag nothing behind the request is looked at.
+    // Without NLM_F_ACK_TLVS, nothing after the request is parsed.
     let silent = bytes("24000000020000014d000000aabbccddfdffffff68000000160005004d000000aabbccdd");
     assert_eq!(frames(&silent).next().unwrap().unwrap().acknowledgement().unwrap().unwrap().unwrap_err().text, None);
 }
 
 #[test]
-fn a_datagram_is_read_up_to_its_first_broken_frame() {
+fn parsing_stops_at_the_first_broken_frame() {
     let good: Vec<u8> = get_family().numbered(1).collect();
     let mut two = [good.clone(), good.clone()].concat();
     assert_eq!(frames(&two).filter(Result::is_ok).count(), 2);
@@ -239,7 +242,7 @@ fn a_datagram_is_read_up_to_its_first_broken_frame() {
 
 proptest! {
     #[test]
-    fn no_bytes_make_the_readers_panic(noise in proptest::collection::vec(any::<u8>(), 0..300), at in 0_usize..300) {
+    fn parsers_never_panic(noise in proptest::collection::vec(any::<u8>(), 0..300), at in 0_usize..300) {
         for frame in frames(&noise).flatten() {
             let _ = frame.acknowledgement();
         }

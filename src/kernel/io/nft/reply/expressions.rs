@@ -31,7 +31,7 @@ const META_IIFTYPE: u32 = 8;
 const META_L4PROTO: u32 = 16;
 const LOOPBACK_INDEX: u32 = 1;
 
-/// The place where a rule finds a flow's addresses and ports.
+/// The source of a flow's addresses and ports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum View {
     /// The headers of a packet from the client.
@@ -61,7 +61,7 @@ pub struct Packet {
 }
 
 impl Field {
-    /// nft's number of the type, and the bytes that it takes in a key.
+    /// nft's type number, and the field's length in a key.
     pub const fn layout(self, family: Family) -> (u32, u32) {
         match (self, family) {
             (Field::ClientAddress | Field::ServerAddress, Family::V4) => (7, 4),

@@ -37,7 +37,7 @@ const HALF_FLOW: &[Field] = &[Field::ClientAddress, Field::ClientPort, Field::Pr
 const DIRECT: &str = "direct";
 /// The set of TCP flows whose client has sent FIN or RST.
 const CLOSING: &str = "closing";
-/// How long a flow is remembered after its first packet only, or once it is closing.
+/// Timeout for a flow that has had only one packet or is closing.
 const SHORT_S: u32 = 60;
 /// A longer range of ports gets a rule of its own instead of set elements.
 const MAX_PORTS_IN_SET: usize = 256;
@@ -49,8 +49,8 @@ const FIN_OR_RST: u8 = 0x05;
 /// Before conntrack, which must see rewritten addresses.
 const PREROUTING: Hook = Hook { kind: "filter", number: 0, priority: -310 };
 const EARLY_OUTPUT: Hook = Hook { kind: "route", number: 3, priority: -310 };
-/// After the mangle chains of others, which may overwrite the whole mark, and after IPVS on a
-/// director, which translates the responses of its own machine.
+/// After other mangle chains, which may overwrite the whole mark, and after IPVS, which on a
+/// director translates the responses of local servers.
 const OUTPUT: Hook = Hook { kind: "route", number: 3, priority: -90 };
 const LATE_PREROUTING: Hook = Hook { kind: "filter", number: 0, priority: -90 };
 const INPUT: Hook = Hook { kind: "filter", number: 1, priority: -90 };
@@ -78,14 +78,14 @@ pub struct Hook {
 }
 
 pub struct Set {
-    /// nft's number of the type, for its listings.
+    /// nft's type number, used in its listings.
     pub key_type: u32,
     pub key_bytes: u32,
     pub content: Content,
 }
 
 pub enum Content {
-    /// These keys. The set's name has their digest, so it never changes under traffic.
+    /// Constant keys. The set's name contains their digest, so a set never changes under traffic.
     Fixed(Vec<Vec<u8>>),
     /// Keys that packets add.
     Flows,
@@ -173,7 +173,7 @@ impl Builder<'_> {
         }
     }
 
-    /// Makes a set of flows, and a chain of the same name that adds the request's flow to it.
+    /// Creates a flow set, and a chain of the same name that adds the request's flow to it.
     fn remember(&mut self, set: &str, fields: &[Field], mut rules: Vec<Rule>) {
         self.set(set.to_owned(), fields, Content::Flows);
         let key = self.packet(View::Request).key(fields);
@@ -206,7 +206,7 @@ impl Builder<'_> {
         self.chain("output", Some(OUTPUT), output);
     }
 
-    /// Makes the chain that chooses a response's mark. Returns the rules that lead to it.
+    /// Creates the chain that chooses a response's mark. Returns the rules that lead to it.
     fn response(&mut self, view: View) -> Vec<Rule> {
         let name = if let View::Conntrack(protocol) = view { format!("response-{protocol}") } else { "response".to_owned() };
         let flow = self.packet(view).key(FLOW);

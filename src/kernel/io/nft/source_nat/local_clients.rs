@@ -1,8 +1,9 @@
 //! Lets programs on the active director use its own services with direct routing or tunnels.
 //!
 //! The kernel gives such a connection the VIP as its source, so the server, which has the VIP too,
-//! answers itself. This table swaps the source for the director's address before IPVS sees it, and
-//! swaps it back in responses. Conntrack cannot do that, because IPVS comes before source NAT.
+//! would respond to itself. This table swaps the source for the director's address before IPVS sees
+//! it, and swaps it back in responses. Conntrack cannot do that, because IPVS comes before source
+//! NAT.
 //!
 //! ```text
 //! table ip lvs-agent-local-10.0.0.11 {
@@ -23,8 +24,8 @@
 //!     }
 //! }
 //! ```
-//! IPv4 routing drops a packet from a local address. So a response borrows a server's address until
-//! it has been routed, which spares `accept_local` and the spoofed packets that it would admit.
+//! IPv4 routing drops a packet from a local address, so a response borrows a server's address until
+//! it has been routed. That avoids `accept_local`, which would admit spoofed packets.
 
 use super::sets::{Layouts, Sets, definition, protocol};
 use crate::kernel::io::nft::{
@@ -45,7 +46,7 @@ use std::{net::IpAddr, time::Duration};
 const SERVICES: &str = "services";
 const RELAY: &str = "relay";
 const FLOWS: &str = "flows";
-/// Their numbers in a batch are their positions, from 1.
+/// A set's ID in a batch is its position here, from 1.
 const SETS: [(&str, &[Field]); 3] = [(SERVICES, &[Destination, Protocol, Port]), (RELAY, &[Source]), (FLOWS, REQUEST)];
 /// The key of a flow: VIP, protocol, the service's port and the client's.
 const REQUEST: &[Field] = &[Destination, Protocol, Port, SourcePort];
@@ -111,7 +112,7 @@ fn batch(own: IpAddr, Sets(sets): &Sets, first: u32) -> Batch {
 
 type Rule = Vec<Attributes>;
 
-/// Name, `NF_INET_*` hook, priority and rules. A forwarded packet meets one comparison in a chain.
+/// Name, `NF_INET_*` hook, priority and rules. A forwarded packet costs one comparison per chain.
 fn chains(own: IpAddr, relay: Option<&[u8]>) -> Vec<(&'static str, u32, i32, Vec<Rule>)> {
     let (family, own) = (Family::of(&own), &octets(own));
     let get = |fields: &[Field]| Field::load(fields, family);
@@ -157,7 +158,7 @@ fn source_is_local() -> Rule {
     ]
 }
 
-/// `NFTA_DYNSET_*`: set, its number, operation and the key's register.
+/// `NFTA_DYNSET_*`: set name, set ID, operation and the key's register.
 fn change_flows(operation: u32) -> Attributes {
     let set = number(Attributes::default().put_text(1, FLOWS), 2, id(FLOWS));
     expression("dynset", &number(number(set, 3, operation), 4, REGISTER))

@@ -1,4 +1,5 @@
-//! The named sets of a table as the value of a setting: `set=field,field`, sorted, with spaces between.
+//! Converts between a table's sets and a setting value: sorted, space-separated `set=field,field`
+//! items.
 
 use crate::kernel::io::nft::{
     NftError,
@@ -16,7 +17,7 @@ pub type Layouts = BTreeMap<&'static str, &'static [Field]>;
 pub struct Sets(pub BTreeMap<&'static str, Vec<Vec<u8>>>);
 
 impl Sets {
-    /// Parses the value of a setting. `None`: an element fits no set.
+    /// Parses a setting value. Returns `None` if an element fits no set.
     pub fn parse(layouts: &Layouts, family: Family, value: &str) -> Option<Self> {
         let mut sets = BTreeMap::<_, Vec<_>>::new();
         for element in value.split_whitespace() {
@@ -27,7 +28,7 @@ impl Sets {
         Some(Self(sets))
     }
 
-    /// The value that the kernel's table amounts to; empty if there is no table.
+    /// The kernel's table as a setting value. Empty if there is no table.
     pub fn read(layouts: &Layouts, family: Family, table: &str) -> Result<String, NftError> {
         let mut elements = BTreeSet::new();
         for (set, fields) in layouts {
@@ -46,10 +47,10 @@ pub const fn protocol(family: Family) -> u8 {
     }
 }
 
-/// `NFTA_SET_*`: table, name, key type and length, and the set's number in the batch.
+/// `NFTA_SET_*`: table, name, key type and length, and the set's ID in the batch.
 pub fn definition(table: &str, name: &str, id: u32, fields: &[Field], family: Family) -> Attributes {
     let (kind, length) = Field::key_type(fields, family);
     let set = number(number(number(named(table).put_text(2, name), 4, kind), 5, length), 10, id);
-    // nft prints a lone mark byte-swapped unless the set's user data says that it is in host order.
+    // nft prints a lone mark byte-swapped unless the set's user data declares host byte order.
     if fields == [Field::Mark] { set.put(13, &[&[0, 4][..], &1_u32.to_ne_bytes()].concat()) } else { set }
 }

@@ -1,4 +1,5 @@
-//! Every kind of service and way of forwarding against bytes made by others: `ipvsadm` 1.31 on Linux 7.3, captured with `strace -xx`.
+//! Checks each service type and forwarding method against `ipvsadm` 1.31 on Linux 7.3, captured
+//! with `strace -xx`.
 
 use super::{assert_part_of, bytes, step};
 use crate::{
@@ -54,7 +55,7 @@ fn persistent(seconds: u64, ipv6_prefix: u8, engine: Option<&str>) -> Persistenc
 }
 
 #[test]
-fn every_kind_of_service_is_written_as_ipvsadm_writes_it() {
+fn all_service_types_match_ipvsadm() {
     let plain = |scheduler, family| ServiceOptions::plain(&scheduler, family);
     let (v4, v6) = (Family::V4, Family::V6);
     for (key, options, theirs) in [
@@ -79,7 +80,7 @@ fn every_kind_of_service_is_written_as_ipvsadm_writes_it() {
 }
 
 #[test]
-fn every_way_of_forwarding_is_written_as_ipvsadm_writes_it() {
+fn all_forwarding_methods_match_ipvsadm() {
     let gue = ForwardMethod::Tun(Tunnel::Gue { port: 6080, checksum: TunnelChecksum::Remote });
     for (host, port, method, weight, theirs) in [
         (22, 80, gue, 1, GUE),
