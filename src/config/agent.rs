@@ -1,4 +1,4 @@
-//! The node's own file, `agent.toml`: its name, its roles, its addresses, and where it finds the others.
+//! Parses `agent.toml`, the node's local configuration.
 
 mod notify;
 mod track;
@@ -18,91 +18,81 @@ use std::{
 };
 use toml::de::DeValue;
 
-/// Where the file is looked for.
 pub const DEFAULT_FILE: &str = "/etc/lvs-agent/agent.toml";
-/// Where state is kept where `data_dir` is not given.
 pub const DEFAULT_DATA_DIR: &str = "/var/lib/lvs-agent";
-/// Where the agent listens for its CLI where `socket` is not given.
 pub const DEFAULT_SOCKET: &str = "/run/lvs-agent/agent.sock";
-/// Where check scripts lie where `[scripts] directory` is not given.
 pub const DEFAULT_SCRIPTS: &str = "/etc/lvs-agent/checks";
-/// What is logged where `log` is not given.
 pub const DEFAULT_LOG: &str = "info";
 
-/// Longest path of a unix socket (`sun_path` less its final NUL, `unix(7)`).
+/// Longest Unix socket path (`sun_path` without the NUL; see unix(7)).
 const SOCKET_PATH_BYTES: usize = 107;
-/// Seeds beyond a handful add nothing: one that answers is enough.
+/// One responding seed is enough, so more than a handful is pointless.
 const MAX_SEEDS: usize = 64;
-/// Longest name of a user (`LOGIN_NAME_MAX` less its final NUL, `limits.h`).
+/// Longest user name (`LOGIN_NAME_MAX` without the NUL).
 const MAX_USER_BYTES: usize = 255;
 
-/// What `agent.toml` says, complete and valid.
+/// A validated `agent.toml`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AgentConfig {
-    /// `node`: this node's name; default: its name in its cluster, else the host name's first
-    /// label in lower case.
+    /// Defaults to the node's name in its cluster, then to the first label of the host name in
+    /// lower case.
     pub node: NodeName,
-    /// `roles`: what this node does. Required.
     pub roles: Roles,
-    /// `address`: where the other nodes reach this one (gossip on UDP, Raft on TCP; the guard on UDP at the next port), of IPv4 or IPv6. Required; the port
-    /// is [`value::DEFAULT_PORT`] where none is given.
+    /// The address for gossip (UDP) and Raft (TCP). The guard uses the next UDP port. The port
+    /// defaults to [`value::DEFAULT_PORT`].
     pub address: SocketAddr,
-    /// `interface`: the interface that this node puts VIPs on where it differs from the one that the cluster file names, and that names one only.
+    /// The local VIP interface, if the cluster file names only one and it differs here.
     pub interface: Option<String>,
-    /// `[interfaces]`: what interfaces that the cluster file names are called on this node, where they differ.
+    /// Maps interface names in the cluster file to local names.
     pub interfaces: BTreeMap<String, String>,
-    /// `seeds`: members to ask when joining, of the same family as `address`; this node's own may be among them.
+    /// Members to contact when joining, in the same family as `address`. May include this node.
     pub seeds: Vec<SocketAddr>,
-    /// `data_dir`: Raft log, snapshots, sysctl values to put back. Default [`DEFAULT_DATA_DIR`].
+    /// Holds the Raft log, snapshots and the sysctl values to restore.
     pub data_dir: PathBuf,
-    /// `socket`: the admin API. Default [`DEFAULT_SOCKET`].
+    /// The admin API's Unix socket.
     pub socket: PathBuf,
-    /// `timing`: the profile of a cluster that is made by `init` on this node; joining nodes take the cluster's. Default `lan`.
+    /// Used only by `init`. Joining nodes adopt the cluster's profile.
     pub timing: TimingProfile,
-    /// `zone`: what fails together with this node: a rack, a room, a power feed. Voters are spread over zones.
+    /// The failure domain, such as a rack or power feed. Voters are spread across zones.
     pub zone: Option<ZoneName>,
-    /// `[tls]`: certificates of an external CA instead of the cluster's own.
+    /// Certificates from an external CA, instead of the built-in one.
     pub tls: Option<TlsConfig>,
-    /// `[scripts]`: how script checks are run here; `None`: they are not.
+    /// If `None`, this node runs no scripts.
     pub scripts: Option<ScriptsConfig>,
-    /// `[[track]]`: what this node watches on itself, and how much less fit to hold VIPs it is while that fails.
     pub tracks: Vec<Track>,
-    /// `[[notify]]`: whom this node tells of events in the cluster.
+    /// The `[[notify]]` tables that receive cluster events.
     pub notify: Vec<NotifyTarget>,
-    /// `[[notify]]`: whom it tells of VIP groups that it takes and lets go of.
+    /// The `[[notify]]` tables that receive this node's VIP state changes.
     pub moves: Vec<MoveTarget>,
-    /// `[api] listen`: where the remote API is served (TCP, mTLS); default: nowhere.
+    /// The address of the remote API (TCP with mutual TLS). Disabled by default.
     pub api_listen: Option<SocketAddr>,
-    /// `log`: a level, or `level,target=level,…` as tracing-subscriber's `EnvFilter` takes it. Default [`DEFAULT_LOG`].
+    /// A level, or an `EnvFilter` string such as `level,target=level`.
     pub log: String,
 }
 
-/// `[tls]`: files of an external CA; they are read again every minute, and at SIGHUP (`systemctl reload lvs-agent`).
+/// `[tls]`: files from an external CA. They are reloaded every minute and on SIGHUP.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TlsConfig {
-    /// `certificate`: this node's, PEM, intermediate ones after it.
+    /// This node's certificate followed by any intermediates, in PEM format.
     pub certificate: PathBuf,
-    /// `key`: its private key, PEM.
+    /// The private key, in PEM format.
     pub key: PathBuf,
-    /// `ca`: the CAs to trust, PEM.
+    /// The trusted CAs, in PEM format.
     pub ca: PathBuf,
 }
 
-/// `[scripts]`: this node's own decision which files script checks may run, and with whose rights.
+/// `[scripts]`: the node's local policy on which scripts may run, and as which user.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ScriptsConfig {
-    /// `user`: the user that scripts run as. Required, and not root.
+    /// Never root.
     pub user: ScriptUser,
-    /// `directory`: where the scripts are that checks name. Default [`DEFAULT_SCRIPTS`].
     pub directory: PathBuf,
 }
 
-/// An account of this machine, not looked up yet.
+/// A local account that has not been looked up yet.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ScriptUser {
-    /// By its name.
     Name(String),
-    /// By its number.
     Id(u32),
 }
 
@@ -116,10 +106,10 @@ impl fmt::Display for ScriptUser {
 }
 
 impl AgentConfig {
-    /// Reads the file's text. `file` is its name in messages, `hostname` what the node is called where the file does not say.
+    /// Parses `text`. `file` names it in messages, and `hostname` is the default node name.
     ///
     /// # Errors
-    /// Everything that is wrong with it.
+    /// All problems in the file.
     pub fn parse(file: &str, text: &str, hostname: &str) -> Result<Self, Problems> {
         Self::parse_on_node(file, text, hostname, &|_| None)
     }
@@ -205,7 +195,7 @@ fn name_of_host(table: &Table<'_>, hostname: &str, findings: &mut ProblemCollect
     match label.parse() {
         Ok(name) => Some(name),
         Err(why) => {
-            findings.add(table.at, format!("agent.toml needs `node`, because this machine's host name will not do: {why}"));
+            findings.add(table.at, format!("agent.toml needs `node`, because the host name is not a valid node name: {why}"));
             None
         }
     }
@@ -215,12 +205,12 @@ fn roles(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<R
     let listed = table.required_list("roles", text(value::role), findings)?;
     let roles = Roles::new(listed.items.iter().map(|role| role.value));
     if listed.is_empty {
-        findings.add(listed.at, "`roles`: a node without a role does nothing: use director, real-server or witness");
+        findings.add(listed.at, "`roles`: at least one role is required: use director, real-server or witness");
     }
     roles
 }
 
-/// `own`: this node's address. Gossip leaves from it, and reaches no address of the other family.
+/// Gossip is sent from the address `own`, so it cannot reach seeds of the other family.
 fn seeds(table: &mut Table<'_>, own: Option<SocketAddr>, findings: &mut ProblemCollector<'_>) -> Vec<SocketAddr> {
     let Some(seeds) = table.list("seeds", text(value::node_address), findings) else { return Vec::new() };
     let is_of_other_family = |seed: &&At<SocketAddr>| own.is_some_and(|own| own.is_ipv4() != seed.value.is_ipv4());
@@ -228,13 +218,13 @@ fn seeds(table: &mut Table<'_>, own: Option<SocketAddr>, findings: &mut ProblemC
         findings.add(
             seed.at,
             format!(
-                "`seeds`: {} is not of the family of `address`: all nodes of a cluster have addresses of IPv4, or all of IPv6",
+                "`seeds`: {} is not in the same address family as `address`: all nodes must use IPv4 or all IPv6",
                 seed.value.ip()
             ),
         );
     }
     if seeds.items.len() > MAX_SEEDS {
-        findings.add(seeds.at, format!("`seeds`: at most {MAX_SEEDS}; one that answers is enough"));
+        findings.add(seeds.at, format!("`seeds`: at most {MAX_SEEDS}; one reachable seed is enough"));
     }
     seeds.items.into_iter().map(inner).collect()
 }
@@ -256,9 +246,9 @@ fn scripts(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Option
     Some(ScriptsConfig { user: user?.value, directory: directory? })
 }
 
-/// A name or a number. Whether there is such a user is seen when the agent starts.
+/// A user name or ID. Its existence is checked when the agent starts.
 fn script_user(value: &DeValue<'_>) -> Decoded<ScriptUser> {
-    const ROOT: &str = "scripts are not run as root: give them a user of their own (useradd --system lvs-check)";
+    const ROOT: &str = "scripts cannot run as root: create a dedicated user (useradd --system lvs-check)";
     if let DeValue::Integer(_) = value {
         return match integer(0..=i64::from(u32::MAX - 1))(value)? {
             0 => Err(ROOT.to_owned()),
@@ -271,7 +261,7 @@ fn script_user(value: &DeValue<'_>) -> Decoded<ScriptUser> {
             || name.len() > MAX_USER_BYTES
             || !name.chars().all(|c| c.is_ascii_graphic() && !matches!(c, ':' | '/')) =>
         {
-            Err(format!("`{}` is not the name of a user", clip(name)))
+            Err(format!("`{}` is not a valid user name", clip(name)))
         }
         name => Ok(ScriptUser::Name(name.to_owned())),
     })(value)
@@ -293,20 +283,21 @@ fn absolute_path(text: &str) -> Result<PathBuf, String> {
     if Path::new(text).is_absolute() && !text.contains('\0') {
         return Ok(text.into());
     }
-    Err(format!("`{}` is not an absolute path: begin it with `/`", clip(text)))
+    Err(format!("`{}` is not an absolute path: it must start with `/`", clip(text)))
 }
 
 fn socket_path(text: &str) -> Result<PathBuf, String> {
     if text.len() > SOCKET_PATH_BYTES {
-        return Err(format!("a socket's path has at most {SOCKET_PATH_BYTES} bytes, this one has {}", text.len()));
+        return Err(format!("a socket path has at most {SOCKET_PATH_BYTES} bytes, but this one has {}", text.len()));
     }
     absolute_path(text)
 }
 
-/// Checks a log filter more strictly than `EnvFilter` does, which takes a misspelt level for the name of a module and then logs nothing.
+/// Validates a log filter more strictly than `EnvFilter`, which takes a misspelt level for a module
+/// name and then logs nothing.
 ///
 /// # Errors
-/// Says what is wrong with it.
+/// A description of the invalid directive.
 pub fn log_filter(text: &str) -> Result<String, String> {
     const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
     let is_level = |word: &str| LEVELS.contains(&word.to_ascii_lowercase().as_str());

@@ -1,4 +1,5 @@
-//! The text of the `agent.toml` that `lvs-agent configure` writes, and whose work one is that is there already.
+//! Generates the `agent.toml` that `lvs-agent configure` writes, and detects whether an existing
+//! one was edited.
 
 use super::{
     agent::AgentConfig,
@@ -13,43 +14,35 @@ use std::{collections::BTreeSet, net::SocketAddr};
 /// The file that the package installs: every key, commented out.
 pub const TEMPLATE: &str = include_str!("../../scripts/debian/agent.toml");
 
-/// What the line with the checksum begins with. It is the last line of a file that `configure` has written.
+/// Prefix of the last line of a file that `configure` wrote.
 const CHECKSUM: &str = "# checksum ";
-/// Bytes of the checksum: it tells edited files from others, and defends against nobody.
+/// The checksum only detects edits. It is not a security measure.
 const CHECKSUM_BYTES: usize = 8;
 
-/// What `configure` puts into `agent.toml`.
+/// The settings that `configure` writes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct AgentFile {
-    /// `roles`.
     pub roles: Roles,
-    /// `address`.
     pub address: SocketAddr,
-    /// `node`; `None`: left to its default.
     pub node: Option<NodeName>,
-    /// `seeds`.
     pub seeds: Vec<SocketAddr>,
-    /// `interface`.
     pub interface: Option<String>,
-    /// `zone`.
     pub zone: Option<ZoneName>,
-    /// `timing`.
     pub timing: Option<TimingProfile>,
 }
 
-/// Whose work an `agent.toml` is.
+/// The author of an existing `agent.toml`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FileOrigin {
-    /// It sets nothing: the package's template, or another file of comments.
+    /// The file contains only comments, like the package's template.
     SetsNothing,
-    /// `configure` has written it, and nobody has edited it since.
+    /// Written by `configure` and not edited since.
     Configure,
-    /// A person's, or another program's.
+    /// Written or edited by hand or by another program.
     Edited,
 }
 
 impl AgentFile {
-    /// The file.
     pub fn text(&self) -> String {
         let address = short(self.address);
         let (port, guard) = (self.address.port(), self.address.port().saturating_add(1));
@@ -60,31 +53,30 @@ impl AgentFile {
         let zone = self.zone.as_ref().map(|zone| quoted(zone.as_str()));
         let timing = self.timing.map(|timing| quoted(&timing.to_string()));
         let text = [
-            "# This node's configuration, written by `lvs-agent configure`. agent.toml(5) has all keys.\n\
-             # Edit it as you like, then `systemctl restart lvs-agent`. `configure` refuses to replace an edited file without --force.\n"
+            "# This node's configuration, written by `lvs-agent configure`. See agent.toml(5) for all keys.\n# After editing, run `systemctl restart lvs-agent`. `configure` replaces an edited file only with --force.\n"
                 .to_owned(),
-            key("What this node does: any of \"director\", \"real-server\", \"witness\".", "roles", &format!("[{}]", roles.join(", "))),
+            key("The node's roles: any of \"director\", \"real-server\", \"witness\".", "roles", &format!("[{}]", roles.join(", "))),
             key(
-                &format!("Where the other nodes reach it: port {port} (UDP and TCP), and {guard} (UDP)."),
+                &format!("The address that other nodes connect to: port {port} (UDP and TCP) and {guard} (UDP)."),
                 "address",
                 &quoted(&address),
             ),
-            key_or("Its name, unique in the cluster. It cannot change while the node is a member.", "node", node, "\"d1\""),
-            key_or("Members that `lvs-agent join` asks when none is named.", "seeds", seeds, "[\"10.0.0.11\"]"),
+            key_or("The node's name, unique in the cluster. It cannot change while the node is a member.", "node", node, "\"d1\""),
+            key_or("Members that `lvs-agent join` contacts when none is given.", "seeds", seeds, "[\"10.0.0.11\"]"),
             key_or(
-                "On a director: what the interface of the VIPs is called here, where the cluster file calls it otherwise.",
+                "On a director: the local name of the VIP interface, if it differs from the cluster file.",
                 "interface",
                 self.interface.as_deref().map(quoted),
                 "\"eth0\"",
             ),
-            key_or("What fails together with this node: a rack, a room, a power feed.", "zone", zone, "\"rack-1\""),
-            key_or("The cluster's timing, on the node that runs `lvs-agent init`: fast, lan or wan.", "timing", timing, "\"lan\""),
+            key_or("The node's failure domain, such as a rack, room or power feed.", "zone", zone, "\"rack-1\""),
+            key_or("The timing profile, used by `lvs-agent init`: fast, lan or wan.", "timing", timing, "\"lan\""),
         ];
         let text = text.join("\n");
         format!("{text}\n{CHECKSUM}{}: shows `lvs-agent configure` whether this file was edited\n", checksum(&text))
     }
 
-    /// Whether `config` says all of this already. What is left to a default here may be set there.
+    /// True if `config` already has all these settings. It may also set keys that are unset here.
     pub fn is_said_by(&self, config: &AgentConfig) -> bool {
         self.roles == config.roles
             && self.address == config.address
@@ -97,7 +89,6 @@ impl AgentFile {
 }
 
 impl FileOrigin {
-    /// Whose work the file with this text is.
     pub fn of(text: &str) -> Self {
         match keys(text) {
             Some(keys) if keys.is_empty() => FileOrigin::SetsNothing,
@@ -107,7 +98,7 @@ impl FileOrigin {
     }
 }
 
-/// The keys and tables that a file sets; `None` where it is not TOML.
+/// The top-level keys and tables of a file; `None` if it is not valid TOML.
 pub fn keys(text: &str) -> Option<BTreeSet<String>> {
     let whole = Part::whole(text, &mut ProblemCollector::new("", text))?;
     Parser::new(text).parse(&whole, |document, _| document.iter().map(|(key, _)| key.get_ref().to_string()).collect())
@@ -117,7 +108,7 @@ fn has_its_checksum(text: &str) -> bool {
     let Some(at) = text.rfind(CHECKSUM).filter(|at| text[..*at].ends_with('\n')) else { return false };
     let (before, line) = text.split_at(at);
     let line = &line[CHECKSUM.len()..];
-    // What `join` has put between the text and this line is not summed.
+    // The blank line before the checksum line is not part of the sum.
     let summed = &before[..before.len() - 1];
     line.split_once(':').is_some_and(|(sum, _)| sum == checksum(summed)) && line.trim_end_matches('\n').lines().count() == 1
 }
@@ -131,7 +122,7 @@ fn key(comment: &str, name: &str, value: &str) -> String {
     format!("# {comment}\n{name} = {value}\n")
 }
 
-/// A key that was not given stands there with an example, commented out.
+/// An unset key is written as a commented-out example.
 fn key_or(comment: &str, name: &str, value: Option<String>, example: &str) -> String {
     match value {
         Some(value) => key(comment, name, &value),
@@ -139,7 +130,7 @@ fn key_or(comment: &str, name: &str, value: Option<String>, example: &str) -> St
     }
 }
 
-/// The address, without its port where that is the default.
+/// Formats an address, omitting the default port.
 pub fn short(address: SocketAddr) -> String {
     if address.port() == DEFAULT_PORT { address.ip().to_string() } else { address.to_string() }
 }

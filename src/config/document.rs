@@ -1,6 +1,5 @@
-//! Reads TOML tables key by key with positions, and collects what is wrong instead of stopping at it.
-//!
-//! serde's derive would stop at the first wrong type or unknown key; an operator wants all of them in one go.
+//! Reads TOML tables key by key, with positions, and collects all errors. serde would stop at the
+//! first wrong type or unknown key.
 
 mod decode;
 mod source;
@@ -19,13 +18,13 @@ use toml::{
     de::{DeTable, DeValue},
 };
 
-/// The most items of a list of values. Each may be a range of addresses.
+/// Maximum items in a list of values. Each may be an address range.
 const MAX_ITEMS: usize = 1024;
 /// Estimates of the memory for a decoded table, and for a decoded value without its text.
 const TABLE_BYTES: usize = 256;
 const VALUE_BYTES: usize = 96;
 
-/// A value and the byte offset at which it stands.
+/// A value with its byte offset in the file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct At<T> {
     pub(super) value: T,
@@ -33,19 +32,19 @@ pub(super) struct At<T> {
 }
 
 impl<T> At<Vec<T>> {
-    /// Each of several values that stand at the same place.
+    /// Splits a list into values that share its position.
     pub(super) fn each(self) -> impl Iterator<Item = At<T>> {
         let at = self.at;
         self.value.into_iter().map(move |value| At { value, at })
     }
 }
 
-/// The items of a list that could be read, each where it stands.
+/// The valid items of a list, with their positions.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct List<T> {
     pub(super) items: Vec<At<T>>,
     pub(super) at: usize,
-    /// The user wrote no item at all (rather than only wrong ones).
+    /// The list was written empty, as opposed to having only invalid items.
     pub(super) is_empty: bool,
 }
 
@@ -80,15 +79,16 @@ impl<'t> Entries<'t> {
     }
 }
 
-/// One table while it is read. It remembers which keys were asked for, so that [`Table::finish`] can name the others.
+/// A table being read. It records the requested keys, so that [`Table::finish`] can report the rest
+/// as unknown.
 #[derive(Clone)]
 pub(super) struct Table<'t> {
     entries: Entries<'t>,
-    /// Another table that has the keys which this one has not.
+    /// Supplies the keys that this table lacks.
     usual: Option<Entries<'t>>,
-    /// Where the table begins, for what is missing in it.
+    /// The table's offset, where missing keys are reported.
     pub(super) at: usize,
-    /// How messages call it: `[[service]]`.
+    /// The table's name in messages, such as `[[service]]`.
     pub(super) title: &'static str,
     known: Vec<&'static str>,
 }
@@ -98,7 +98,7 @@ impl<'t> Table<'t> {
         Self { entries: Entries(document, part), usual: None, at: 0, title, known: Vec::new() }
     }
 
-    /// The same table, but what it does not say is as in `usual`.
+    /// Makes this table inherit missing keys from `inherited`.
     pub(super) fn with_usual(self, usual: &Self) -> Self {
         Self { usual: Some(usual.entries), ..self }
     }
@@ -108,7 +108,7 @@ impl<'t> Table<'t> {
         self.entries.get(key).or_else(|| self.usual?.get(key))
     }
 
-    /// The value of `key`, if it is there and right.
+    /// The value of `key`, if it is present and valid.
     pub(super) fn optional<T>(
         &mut self,
         key: &'static str,
@@ -118,7 +118,7 @@ impl<'t> Table<'t> {
         self.value(key).and_then(|value| decode_at(key, value, &decode, findings))
     }
 
-    /// The value of `key`; a finding if it is not there.
+    /// Like [`Table::optional`], but reports a missing key.
     pub(super) fn required<T>(
         &mut self,
         key: &'static str,
@@ -129,7 +129,7 @@ impl<'t> Table<'t> {
         self.optional(key, decode, findings)
     }
 
-    /// The value of `key`, or `default` if it is not there; `None` if it is there and wrong.
+    /// The value of `key`, or `default` if it is absent; `None` if it is invalid.
     pub(super) fn with_default<T>(
         &mut self,
         key: &'static str,
@@ -144,7 +144,7 @@ impl<'t> Table<'t> {
         Some(default)
     }
 
-    /// The items of the array `key`, each one decoded by itself. A single value is a list of one.
+    /// The items of the array `key`, decoded individually. A single value counts as a list of one.
     pub(super) fn list<T>(
         &mut self,
         key: &'static str,
@@ -161,7 +161,7 @@ impl<'t> Table<'t> {
                 return Some(List { items: read, at, is_empty: items.is_empty() });
             }
             DeValue::String(text) if holds_several(text, &decode) => {
-                "write a list with each value in its own quotes, like [\"a\", \"b\"]".to_owned()
+                "write a list with each value quoted separately, like [\"a\", \"b\"]".to_owned()
             }
             _ => return Some(List { items: vec![decode_at(key, node, &decode, findings)?], at, is_empty: false }),
         };
@@ -169,7 +169,7 @@ impl<'t> Table<'t> {
         None
     }
 
-    /// Like [`Table::list`]; a finding if it is not there.
+    /// Like [`Table::list`], but reports a missing key.
     pub(super) fn required_list<T>(
         &mut self,
         key: &'static str,
@@ -180,7 +180,7 @@ impl<'t> Table<'t> {
         self.list(key, decode, findings)
     }
 
-    /// The table `[… key]`, if it is there.
+    /// The subtable `key`, if present.
     pub(super) fn table(
         &mut self,
         key: &'static str,
@@ -189,13 +189,13 @@ impl<'t> Table<'t> {
     ) -> Option<Table<'t>> {
         let value = self.value(key)?;
         if is_tables(value.value) {
-            findings.add(value.at, format!("write {title} with single brackets: there is only one"));
+            findings.add(value.at, format!("write {title} with single brackets: there can be only one"));
             return None;
         }
         as_table(value, title, findings)
     }
 
-    /// The table `[… key]`, or the tables `[[… key]]` where there are several; none if there are none.
+    /// Accepts either one table `[… key]` or an array `[[… key]]`.
     pub(super) fn one_or_several(
         &mut self,
         key: &'static str,
@@ -208,7 +208,7 @@ impl<'t> Table<'t> {
         }
     }
 
-    /// Every key with its value, for a table whose keys are the user's own names.
+    /// All entries of a table whose keys are user-chosen names.
     pub(super) fn each<K: Ord + Clone, T>(
         self,
         read_key: impl Fn(&str) -> Decoded<K>,
@@ -221,7 +221,7 @@ impl<'t> Table<'t> {
         decoded.flatten().collect()
     }
 
-    /// Every table in it, for one whose keys are the user's own names.
+    /// All subtables of a table whose keys are user-chosen names.
     pub(super) fn each_table<K: Ord + Clone>(
         self,
         read_key: impl Fn(&str) -> Decoded<K>,
@@ -232,7 +232,7 @@ impl<'t> Table<'t> {
         entries.filter_map(|(named, _, value)| named.zip(as_table(value, title, findings))).collect()
     }
 
-    /// The tables `[[… key]]`, none if there are none.
+    /// The array of tables `[[… key]]`; empty if absent.
     pub(super) fn tables(
         &mut self,
         key: &'static str,
@@ -250,37 +250,37 @@ impl<'t> Table<'t> {
         Vec::new()
     }
 
-    /// Refuses a list `key` here if the file continues it with the headers of the parts `more`.
+    /// Rejects an inline list `key` that the file continues with `[[…]]` headers in `more`.
     pub(super) fn refuse_both_forms(&self, key: &str, more: Option<&Part>, findings: &mut ProblemCollector<'_>) {
         if let (Some(Node { value: DeValue::Array(_), at, .. }), Some(more)) = (self.entries.get(key), more) {
             let line = findings.line_of(at);
-            findings.add(more.in_file(0), format!("`{key}` is a list already (line {line}): write all of them in one form"));
+            findings.add(more.in_file(0), format!("`{key}` is already an inline list (line {line}): write all entries in one form"));
         }
     }
 
-    /// Whether `key` is there, right or wrong.
+    /// True if `key` is present, even if it is invalid.
     pub(super) fn has(&self, key: &str) -> bool {
         self.has_itself(key) || self.usual.is_some_and(|usual| usual.0.contains_key(key))
     }
 
-    /// Whether it is there, and not only in the usual table.
+    /// Like [`Table::has`], but ignores inherited keys.
     pub(super) fn has_itself(&self, key: &str) -> bool {
         self.entries.0.contains_key(key)
     }
 
-    /// Where `key` stands, if it is there and was not read. It counts as read from then on.
+    /// The position of `key` if it is present but unread. Marks it as read.
     pub(super) fn unread(&mut self, key: &'static str) -> Option<usize> {
         let value = self.entries.get(key).filter(|_| !self.known.contains(&key))?;
         self.known.push(key);
         Some(value.at)
     }
 
-    /// Every key that was not read becomes a finding.
+    /// Reports every unread key as unknown.
     pub(super) fn finish(self, findings: &mut ProblemCollector<'_>) {
         self.finish_knowing(&[], findings);
     }
 
-    /// As [`Table::finish`]. `homes`: tables that belong elsewhere, and what to say to whoever writes them here.
+    /// Like [`Table::finish`], with `hints` for tables that belong elsewhere.
     pub(super) fn finish_knowing(self, homes: &[(&str, &str)], findings: &mut ProblemCollector<'_>) {
         for (At { value: name, at }, node) in self.entries.iter().filter(|(key, _)| !self.known.contains(&key.value)) {
             if findings.has_stopped() {
@@ -290,7 +290,7 @@ impl<'t> Table<'t> {
             let home = |name: &str| homes.iter().find(|(key, _)| *key == name).map(|(_, hint)| (*hint).to_owned());
             let near = || closest(name, self.known.iter().copied()).map(|near| format!("did you mean `{near}`?"));
             let near_home = || closest(name, homes.iter().map(|(key, _)| *key)).and_then(home);
-            let all = || format!("it may have {}", self.known.join(", "));
+            let all = || format!("expected one of {}", self.known.join(", "));
             let hint = home(name).or_else(|| keepalived::keyword_hint(name)).or_else(near).or_else(near_home).unwrap_or_else(all);
             findings.add(at, format!("{} has no key `{}`: {hint}", self.title, clip(name)));
         }
@@ -343,7 +343,7 @@ fn decode_at<T>(
     }
 }
 
-/// Whether a text in place of a list reads as several items, as `"-p 80"` does for `args`.
+/// True if a string given for a list looks like several items, as `"-p 80"` does for `args`.
 fn holds_several<T>(text: &str, decode: &impl Fn(&DeValue<'_>) -> Decoded<T>) -> bool {
     let words = text.split([' ', ',']).filter(|word| !word.is_empty()).take(MAX_ITEMS);
     words.clone().count() > 1 && words.into_iter().all(|word| decode(&DeValue::String(word.into())).is_ok())
@@ -365,7 +365,7 @@ fn as_table<'t>(
     }
 }
 
-/// Tables headed `[[…]]`.
+/// True for an array of tables.
 fn is_tables(value: &DeValue<'_>) -> bool {
     matches!(value, DeValue::Array(items) if !items.is_empty() && items.iter().all(|item| item.get_ref().is_table()))
 }
@@ -378,11 +378,11 @@ fn single_brackets(key: &str, title: &str, at: usize, entries: Entries<'_>, find
     for (inner, node) in entries.iter() {
         let path = format!("[{key}.{}]", clip(inner.value));
         let heading = if node.value.is_table() { path } else { format!("[{path}]") };
-        findings.add(node.at, format!("{heading} stands before any {title}: put it below the {title} that it is for"));
+        findings.add(node.at, format!("{heading} comes before any {title}: put it below its {title}"));
     }
 }
 
-/// `None` where a part is there and wrong.
+/// Converts an optional, possibly invalid value: `None` if it is present but invalid.
 pub(super) fn whole<T>(part: Option<Option<T>>) -> Option<Option<T>> {
     match part {
         None => Some(None),

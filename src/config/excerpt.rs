@@ -1,4 +1,4 @@
-//! Shows the line of a problem with a caret below it, and hides the credentials in that line.
+//! Renders the source line of a problem with a caret, hiding credentials.
 
 use crate::base::text::characters::{Suspect, visible};
 use unicode_width::UnicodeWidthStr;
@@ -36,7 +36,7 @@ pub(super) fn excerpt(text: &str, at: usize) -> String {
     format!("    {before}{}{}\n    {}^", show(at, to).trim_end(), ellipsis(to < end), " ".repeat(before.width()))
 }
 
-/// The length of the part of a line that is no value: a table's header, or a key.
+/// The length of the part of a line that is not a value: a table header or a key.
 fn key_bytes(line: &str) -> usize {
     if is_header(line) {
         return line.rfind(']').unwrap_or(0);
@@ -72,7 +72,7 @@ fn is_sensitive(context: &str) -> bool {
 mod tests {
     use super::*;
 
-    /// The excerpt for the place of the `|`.
+    /// The excerpt for the position marked by `|`.
     fn shown(text: &str) -> String {
         excerpt(&text.replace('|', ""), text.find('|').unwrap())
     }

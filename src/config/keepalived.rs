@@ -1,6 +1,6 @@
-//! Hints for people who write keepalived's and ldirectord's keywords in our files.
+//! Hints for keepalived and ldirectord keywords that appear in a configuration file.
 
-/// Keywords of keepalived.conf(5) and ldirectord(8), each with our key and the table that has it.
+/// Keywords of keepalived.conf(5) and ldirectord(8), with the equivalent key and its table.
 const KEYWORDS: [(&[&str], &str, &str); 29] = [
     (&["lb_kind", "lvs_method"], "forward", "[[service]]"),
     (&["lb_algo", "lvs_sched"], "scheduler", "[[service]]"),
@@ -33,14 +33,13 @@ const KEYWORDS: [(&[&str], &str, &str); 29] = [
     (&["unicast_peer"], "peers", "[vip.vrrp]"),
 ];
 
-/// Names our key for a keyword of keepalived or ldirectord.
 pub(super) fn keyword_hint(word: &str) -> Option<String> {
     let is_it = |keywords: &[&str]| keywords.iter().any(|keyword| keyword.eq_ignore_ascii_case(word));
     let (_, key, table) = KEYWORDS.iter().find(|(keywords, ..)| is_it(keywords))?;
-    Some(format!("that is a keyword of keepalived or ldirectord: did you mean `{key}` in {table}?"))
+    Some(format!("that is a keepalived or ldirectord keyword: did you mean `{key}` in {table}?"))
 }
 
 /// Explains a key that takes a plain number in keepalived and something else here.
 pub(super) fn number_hint(key: &str) -> Option<&'static str> {
-    (key == "retry").then_some("it is a delay, such as \"500ms\"; the number of failures, keepalived's `retry`, is `fall` here")
+    (key == "retry").then_some("this is a delay, such as \"500ms\"; the failure count, keepalived's `retry`, is `fall` here")
 }

@@ -1,4 +1,5 @@
-//! The configuration files: `agent.toml` of a node and the cluster file, read strictly, with every error at once and its place.
+//! Parsers for `agent.toml` and the cluster file. They are strict, and report all errors at once
+//! with line and column.
 
 pub mod agent;
 pub mod agent_file;

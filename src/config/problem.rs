@@ -1,15 +1,14 @@
-//! The problems of a file with their places: all at once, in the file's order.
+//! Collects and renders configuration errors with their positions, in file order.
 
 use super::excerpt::excerpt;
 use crate::base::text::characters::visible;
 use std::{cell::OnceCell, fmt};
 
-/// One thing that is wrong.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Problem {
-    /// Line, from 1.
+    /// Starts at 1.
     pub line: usize,
-    /// Column in characters, from 1.
+    /// In characters, starting at 1.
     pub column: usize,
     /// The fault and its remedy.
     pub message: String,
@@ -17,16 +16,16 @@ pub struct Problem {
     pub excerpt: String,
 }
 
-/// All that is wrong in one file; never empty.
+/// All problems in one file. Never empty.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Problems {
     /// The file's name as the user gave it.
     pub file: String,
-    /// In the order of the file.
+    /// In file order.
     pub list: Vec<Problem>,
 }
 
-/// How many problems are shown; a file with more of them has one cause for most.
+/// Maximum problems shown. Beyond that, most share one cause.
 const SHOWN: usize = 100;
 /// Reading stops at this many problems.
 const MAX_PROBLEMS: usize = 1000;
@@ -39,7 +38,7 @@ impl Problems {
         findings.into_problems()
     }
 
-    /// The line that comes before the problems.
+    /// The summary line printed before the problems.
     pub fn headline(&self) -> String {
         match self.list.len() {
             1 => format!("{} has 1 problem", self.file),
@@ -48,7 +47,7 @@ impl Problems {
         }
     }
 
-    /// One line a problem, `file:line:column: message`, and a last line that says how many were left off.
+    /// One `file:line:column: message` line per problem, and a count of any that were omitted.
     pub fn lines(&self) -> Vec<String> {
         let place = |p: &Problem| format!("{}:{}:{}: {}", self.file, p.line, p.column, p.message);
         let mut lines: Vec<String> = self.list.iter().take(SHOWN).map(place).collect();
@@ -118,13 +117,13 @@ impl<'s> ProblemCollector<'s> {
     pub(super) fn spend(&mut self, at: usize, bytes: usize) {
         if self.spent_bytes + bytes > VALUE_BUDGET_BYTES {
             let limit = VALUE_BUDGET_BYTES >> 20;
-            let remedy = "use fewer address ranges, and fewer servers with a check of their own";
-            self.add(at, format!("the rules up to here expand to more than the limit of {limit} MiB: {remedy}"));
+            let remedy = "use fewer address ranges and fewer per-server checks";
+            self.add(at, format!("the configuration up to here expands beyond the limit of {limit} MiB: {remedy}"));
         }
         self.spent_bytes += bytes;
     }
 
-    /// The line, from 1, in which the byte `at` stands.
+    /// The 1-based line of byte offset `at`.
     pub(super) fn line_of(&self, at: usize) -> usize {
         let (bytes, at) = (self.text.as_bytes(), at.min(self.text.len()));
         let newlines = |bytes: &[u8]| bytes.iter().filter(|byte| **byte == b'\n').count();
@@ -138,7 +137,7 @@ impl<'s> ProblemCollector<'s> {
         block_lines[at / BLOCK_BYTES] + newlines(&bytes[at - at % BLOCK_BYTES..at])
     }
 
-    /// The line and the column, from 1, in which the byte `at` stands.
+    /// The 1-based line and column of byte offset `at`.
     pub(super) fn place(&self, at: usize) -> (usize, usize) {
         let before = &self.text[..self.text.floor_char_boundary(at)];
         let start = before.rfind('\n').map_or(0, |end| end + 1);
@@ -148,7 +147,7 @@ impl<'s> ProblemCollector<'s> {
     /// Returns `value`, which may only be missing if there are problems.
     pub(super) fn finish<T>(self, value: Option<T>) -> Result<T, Problems> {
         if self.found.is_empty() {
-            return Ok(value.expect("a value is only missing when a problem says so"));
+            return Ok(value.expect("a missing value is always reported as a problem"));
         }
         Err(self.into_problems())
     }

@@ -1,4 +1,4 @@
-//! Every file of `examples/`, and every complete one that the documents show, is valid.
+//! Validates the files in `examples/` and the examples in the manual.
 
 mod typed;
 
@@ -13,7 +13,6 @@ fn root() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// Which of the two files a text is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Kind {
     Agent,
@@ -33,12 +32,12 @@ fn examples() -> Vec<(Kind, PathBuf)> {
     let kind = |path: &Path| match path.file_name().unwrap().to_str().unwrap() {
         name if name.starts_with("agent-") => Kind::Agent,
         name if name.starts_with("cluster-") => Kind::Cluster,
-        name => panic!("{name} begins neither with agent- nor with cluster-"),
+        name => panic!("{name} must start with agent- or cluster-"),
     };
     files.map(|path| (kind(&path), path)).collect()
 }
 
-/// The blocks of a document that are marked as TOML, without the indentation of their list.
+/// The TOML code blocks of a Markdown document, unindented.
 fn blocks(text: &str) -> Vec<String> {
     let mut blocks = Vec::new();
     let mut lines = text.lines();
@@ -51,7 +50,7 @@ fn blocks(text: &str) -> Vec<String> {
     blocks
 }
 
-/// What a block is, if it is a complete file: a part, such as a table alone, is none.
+/// The kind of file that a block is; `None` for an excerpt.
 fn kind_of(block: &str) -> Option<Kind> {
     if block.contains("[[vip]]") {
         Some(Kind::Cluster)
@@ -73,7 +72,7 @@ fn every_example_is_valid() {
 }
 
 #[test]
-fn every_script_that_an_example_names_is_there() {
+fn example_scripts_exist() {
     let mut found = 0;
     for (_, path) in examples().into_iter().filter(|(kind, _)| *kind == Kind::Cluster) {
         let rules = cluster::parse("cluster.toml", &fs::read_to_string(&path).unwrap()).unwrap();
@@ -89,7 +88,7 @@ fn every_script_that_an_example_names_is_there() {
 }
 
 #[test]
-fn every_check_that_the_documents_show_is_valid_and_every_type_is_shown() {
+fn documented_checks_are_valid_and_cover_all_types() {
     let service = "[[vip]]\nname = \"v\"\ninterface = \"eth0\"\naddresses = [\"10.0.0.100\"]\n[[service]]\nname = \"s\"\nvip = \"v\"\nport = 80\n";
     let servers = "server = [{ name = \"r1\", address = \"10.0.0.21\" }, { name = \"r2\", address = \"10.0.0.22\" }]\n";
     let mut shown = std::collections::BTreeSet::new();
@@ -107,7 +106,7 @@ fn every_check_that_the_documents_show_is_valid_and_every_type_is_shown() {
 }
 
 #[test]
-fn complete_files_that_the_documents_show_are_valid() {
+fn documented_files_are_valid() {
     let mut found = Vec::new();
     for place in ["README.md", "docs/configuration.md", "docs/cluster-file.md", "docs/forwarding.md"] {
         for block in blocks(&fs::read_to_string(root().join(place)).unwrap()) {

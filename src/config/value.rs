@@ -1,4 +1,4 @@
-//! Values that configuration files share: node addresses, interface names, addresses of hosts, names of processes, durations.
+//! Decoders for values used in both configuration files: addresses, names and durations.
 
 use super::{
     document::{Decoded, clip},
@@ -12,13 +12,14 @@ use std::{
     time::Duration,
 };
 
-/// The port of a node's gossip and Raft where none is given; its guard listens on the next one.
+/// The default gossip and Raft port. The guard listens on the next one.
 pub const DEFAULT_PORT: u16 = 7400;
 
-/// Reads a node's address: `10.0.0.11` or `10.0.0.11:7400`, `2001:db8::11` or `[2001:db8::11]:7400`. Names are not looked up: a cluster must come up without DNS.
+/// Parses a node address: `10.0.0.11`, `10.0.0.11:7400`, `2001:db8::11` or `[2001:db8::11]:7400`.
+/// Host names are not resolved, because a cluster must start without DNS.
 ///
 /// # Errors
-/// Says what is wrong with it.
+/// A description of the problem.
 pub fn node_address(text: &str) -> Result<SocketAddr, String> {
     if let Some((address, _)) = text.split_once('%')
         && address.trim_start_matches('[').parse::<Ipv6Addr>().is_ok()
@@ -35,14 +36,14 @@ pub fn node_address(text: &str) -> Result<SocketAddr, String> {
     };
     let ip = address.ip();
     if ip.is_unspecified() || ip.is_multicast() || ip == IpAddr::V4(Ipv4Addr::BROADCAST) {
-        return Err(format!("{ip} is not the address of one machine"));
+        return Err(format!("{ip} is not a unicast address"));
     }
     if let IpAddr::V6(six) = ip {
         if six.is_unicast_link_local() {
             return Err(of_one_link(&ip.to_string()));
         }
         if let Some(four) = six.to_ipv4_mapped() {
-            return Err(format!("{ip} is an address of IPv4: write {four}"));
+            return Err(format!("{ip} is an IPv4-mapped address: write {four}"));
         }
     }
     match address.port() {
@@ -53,83 +54,86 @@ pub fn node_address(text: &str) -> Result<SocketAddr, String> {
     }
 }
 
-/// Reads an address with its port: `10.0.0.11:7443`, or `0.0.0.0:7443` for all of this machine's.
+/// Parses an address with a port, such as `10.0.0.11:7443` or `0.0.0.0:7443`.
 ///
 /// # Errors
-/// Says what is wrong with it.
+/// A description of the problem.
 pub fn socket_address(text: &str) -> Result<SocketAddr, String> {
     text.parse().map_err(|_| format!("`{}` is not an address with a port: write one like 10.0.0.11:7443", clip(text)))
 }
 
 fn of_one_link(address: &str) -> String {
-    format!("{address} is good on one link only: use a global address of the machine, or a unique local one (fd00::/8)")
+    format!("{address} is link-local: use a global or unique local address (fd00::/8)")
 }
 
 fn not_an_address(text: &str) -> String {
     format!("`{}` is not an address: write one like 10.0.0.11 or 10.0.0.11:7400 (host names are not looked up)", clip(text))
 }
 
-/// Reads the name of a network interface as `dev_valid_name` of Linux takes it (`net/core/dev.c`).
+/// Validates an interface name like Linux's `dev_valid_name` (`net/core/dev.c`).
 ///
 /// # Errors
-/// Says what is wrong with it.
+/// A description of the problem.
 pub fn interface(text: &str) -> Result<String, String> {
     let legal = |c: char| c.is_ascii_graphic() && !matches!(c, '/' | ':');
     if text.is_empty() || text.len() > 15 || matches!(text, "." | "..") || !text.chars().all(legal) {
         return Err(format!("`{}` is not an interface name: use 1 to 15 characters without spaces, `/` and `:`", clip(text)));
     }
     if text == "lo" {
-        return Err("VIPs go on the directors' network interface, not on `lo` (real servers use `lo` by themselves)".to_owned());
+        return Err("VIPs go on the directors' network interface, not on `lo` (real servers use `lo` automatically)".to_owned());
     }
     Ok(text.to_owned())
 }
 
-/// Reads a name that is stored in lower case, such as a node's, in any case.
+/// Parses a name in any case and folds it to lower case.
 ///
 /// # Errors
-/// It is not a name.
+/// The text is not a valid name.
 pub fn lower_case_name<N: FromStr<Err = BadName>>(text: &str) -> Result<N, String> {
     text.to_ascii_lowercase().parse().map_err(|_| BadName::new(text).to_string())
 }
 
-/// Reads a node's name. Like a host name, it is the same in any case.
+/// Node names are case-insensitive, like host names.
 pub(super) fn node_name(text: &str) -> Decoded<NodeName> {
     lower_case_name(text)
 }
 
-/// Reads a zone. Zones are only compared with each other, so `Rack A1` can be `rack-a1`.
+/// Parses a zone. Zones are only compared with each other, so `Rack A1` can become `rack-a1`.
 ///
 /// # Errors
-/// It is not a name, even with hyphens for its spaces.
+/// The text is not a valid name, even with spaces replaced.
 pub fn zone(text: &str) -> Result<ZoneName, String> {
     lower_case_name(&text.split_ascii_whitespace().collect::<Vec<_>>().join("-"))
 }
 
-/// Reads a role in any case, `real-server` also as `real_server` and `realserver`.
+/// Parses a role in any case. `real_server` and `realserver` are accepted too.
 ///
 /// # Errors
-/// It is not a role.
+/// The text is not a role.
 pub fn role(text: &str) -> Result<Role, String> {
     let letters = |text: &str| text.replace(['-', '_', ' '], "").to_ascii_lowercase();
     Role::ALL.into_iter().find(|role| letters(&role.to_string()) == letters(text)).map_or_else(|| clip(text).parse(), Ok)
 }
 
-/// Reads one address, which may be in brackets or have the prefix length of a host.
+/// Parses an IP address, optionally in brackets or with a host prefix length.
 ///
 /// # Errors
-/// Says what is wrong with it.
+/// A description of the problem.
 pub fn ip_address(text: &str) -> Result<IpAddr, String> {
     let (address, length) = text.split_once('/').map_or((text, None), |(address, length)| (address, Some(length)));
     let bare = address.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(address);
     match bare.parse::<IpAddr>() {
         Ok(ip) if length.is_none_or(|length| length.parse() == Ok(host_prefix(&ip))) => Ok(ip),
-        Ok(_) => Err(format!("`{}`: leave the prefix length off, this is an address and no network", clip(text))),
+        Ok(_) => Err(format!("`{}`: omit the prefix length: this must be a host address, not a network", clip(text))),
         Err(_) if text.parse::<SocketAddr>().is_ok() => Err(format!("`{}`: put the port in `port`", clip(text))),
         Err(_) => Err(format!("`{}` is not an address like 10.0.0.100 or 2001:db8::100", clip(text))),
     }
 }
 
-/// Reads an address that one machine can have and others can reach.
+/// Parses a routable unicast address.
+///
+/// A VIP with a prefix length is rejected: its connected route would come and go with the VIP, and
+/// removing it could remove other addresses of that network (`promote_secondaries`).
 pub(super) fn host_address(text: &str) -> Decoded<IpAddr> {
     let ip = ip_address(text)?;
     let is_odd = match ip {
@@ -137,20 +141,21 @@ pub(super) fn host_address(text: &str) -> Decoded<IpAddr> {
         IpAddr::V6(ip) => ip.is_unicast_link_local() || ip.to_ipv4_mapped().is_some(),
     };
     if is_odd || ip.is_unspecified() || ip.is_multicast() || ip.is_loopback() {
-        return Err(format!("{ip} is not an address that clients or directors can reach a machine at"));
+        return Err(format!("{ip} is not a routable unicast address"));
     }
     Ok(ip)
 }
 
-/// Most addresses of a VIP group that is held by a lease: an ask for it is one datagram.
+/// Maximum addresses in a leased VIP group, since a lease request is one datagram.
 pub const MAX_ADDRESSES: usize = 64;
-/// Most of one that is held by VRRP, which asks nobody; and so of a range.
+/// Maximum addresses in a VRRP group, and therefore in a range.
 pub const MAX_VRRP_ADDRESSES: usize = 256;
 
-/// Reads an address, or a range like `10.0.0.100-10.0.0.120` or `2001:db8::100-2001:db8::110`.
+/// Parses an address, or a range like `10.0.0.100-10.0.0.120` or `2001:db8::100-2001:db8::110`.
 pub(super) fn host_addresses(text: &str) -> Decoded<Vec<IpAddr>> {
     let Some((first, last)) = text.split_once('-') else { return Ok(vec![host_address(text)?]) };
-    // One more than there may be shows that there are too many. What no machine can have are blocks of more than that, so none is in between.
+    // Take one extra to detect overflow. Reserved blocks are larger than the limit, so valid ends
+    // imply a valid range.
     let all: Vec<IpAddr> = match (host_address(first.trim())?, host_address(last.trim())?) {
         (IpAddr::V4(first), IpAddr::V4(last)) => {
             (first.to_bits()..=last.to_bits()).take(MAX_VRRP_ADDRESSES + 1).map(|bits| Ipv4Addr::from_bits(bits).into()).collect()
@@ -161,22 +166,23 @@ pub(super) fn host_addresses(text: &str) -> Decoded<Vec<IpAddr>> {
         _ => Vec::new(),
     };
     match all.len() {
-        0 => Err(format!("`{}` is no range: write two addresses of one family, the lowest first", clip(text))),
+        0 => Err(format!("`{}` is not a range: write two addresses of one family, lowest first", clip(text))),
         1..=MAX_VRRP_ADDRESSES => Ok(all),
         _ => Err(format!(
-            "`{}` has more addresses than a VIP group, which has {MAX_ADDRESSES} at most, or {MAX_VRRP_ADDRESSES} with [vip.vrrp]",
+            "`{}` has too many addresses: a VIP group has at most {MAX_ADDRESSES}, or {MAX_VRRP_ADDRESSES} with [vip.vrrp]",
             clip(text)
         )),
     }
 }
 
-/// Accounts for the memory that the addresses of the range at `at` take.
+/// Charges an expanded range to the memory budget.
 pub(super) fn spend_range(at: usize, addresses: &[IpAddr], findings: &mut ProblemCollector<'_>) {
     const ADDRESS_BYTES: usize = 128;
     findings.spend(at, addresses.len() * ADDRESS_BYTES);
 }
 
-/// Reads an address or a range, and the interface that it is to go on if one is named: `10.1.0.1 dev eth1`, as `ip address` says it.
+/// Parses an address or range with an optional interface, in `ip address` syntax: `10.1.0.1 dev
+/// eth1`.
 pub(super) fn placed_addresses(text: &str) -> Decoded<(Vec<IpAddr>, Option<String>)> {
     match text.split_once(" dev ") {
         Some((addresses, on)) => Ok((host_addresses(addresses.trim())?, Some(interface(on.trim())?))),
@@ -184,7 +190,7 @@ pub(super) fn placed_addresses(text: &str) -> Decoded<(Vec<IpAddr>, Option<Strin
     }
 }
 
-/// Reads the name of a process, as the kernel has it.
+/// Parses a process name as the kernel stores it.
 pub(super) fn process_name(text: &str) -> Decoded<String> {
     let legal = |c: char| !c.is_control() && c != '/';
     if !text.is_empty() && text.len() <= MAX_PROCESS_NAME_BYTES && text.chars().all(legal) {
@@ -192,12 +198,11 @@ pub(super) fn process_name(text: &str) -> Decoded<String> {
     }
     let shown = text.escape_debug().to_string();
     Err(format!(
-        "`{}` is not a process's name: write it as `ps -e` shows it, with {MAX_PROCESS_NAME_BYTES} bytes at most, or use `pidfile`",
+        "`{}` is not a process name: write it as `ps -e` shows it, at most {MAX_PROCESS_NAME_BYTES} bytes, or use `pidfile`",
         clip(&shown)
     ))
 }
 
-/// Reads a duration within `range`.
 pub(super) fn duration(range: RangeInclusive<Duration>) -> impl Fn(&str) -> Decoded<Duration> {
     move |text| {
         let DurationText(duration) = clip(text).parse()?;
@@ -209,9 +214,9 @@ pub(super) fn duration(range: RangeInclusive<Duration>) -> impl Fn(&str) -> Deco
     }
 }
 
-/// A text as a TOML string, escaped where it must be.
+/// Quotes `text` as a TOML string.
 pub(super) fn quoted(text: &str) -> String {
-    // Large exports consist of such texts.
+    // Fast path for large exports.
     if text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.:".contains(&byte)) {
         return ["\"", text, "\""].concat();
     }

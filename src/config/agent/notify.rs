@@ -1,4 +1,4 @@
-//! Reads the `[[notify]]` tables: receivers of events, and of the moves of VIP groups.
+//! Parses the `[[notify]]` tables: receivers of events and of VIP state changes.
 
 mod email;
 
@@ -17,22 +17,21 @@ use crate::{
 use email::file;
 use std::{ops::RangeInclusive, time::Duration};
 
-/// Most receivers of a node. Each has a queue of its own.
+/// Maximum receivers per node. Each has its own queue.
 const MAX_TARGETS: usize = 16;
 const TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(60);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Mail servers may delay their greeting by several seconds to deter spam.
 const DEFAULT_SMTP_TIMEOUT: Duration = Duration::from_secs(30);
-/// The CAs that Debian trusts.
+/// Debian's system CA bundle.
 const DEFAULT_CA: &str = "/etc/ssl/certs/ca-certificates.crt";
 
-/// One table.
 enum Target {
     Events(Box<NotifyTarget>),
     Moves(MoveTarget),
 }
 
-/// Reads all of them. `runs_scripts`: there is a `[scripts]`.
+/// `runs_scripts` is true if the file has a `[scripts]` table.
 pub(super) fn read(
     table: &mut Table<'_>,
     runs_scripts: bool,
@@ -51,13 +50,13 @@ pub(super) fn read(
                     (other.receiver.identity(), other.every_node) == (target.receiver.identity(), target.every_node)
                 };
                 if events.iter().any(is_same) {
-                    findings.add(at, format!("[[notify]] with {} is there twice: put all `kinds` into one", target.receiver));
+                    findings.add(at, format!("[[notify]] with {} appears twice: merge the `kinds` into one table", target.receiver));
                 }
                 events.push(*target);
             }
             Some(Target::Moves(target)) => {
                 if moves.iter().any(|other| other.receiver.to_string() == target.receiver.to_string()) {
-                    findings.add(at, format!("[[notify]] with {} is there twice: put all `vips` into one", target.receiver));
+                    findings.add(at, format!("[[notify]] with {} appears twice: merge the `vips` into one table", target.receiver));
                 }
                 moves.push(target);
             }
@@ -73,7 +72,7 @@ fn one(table: Table<'_>, number: usize, runs_scripts: bool, findings: &mut Probl
         return None;
     }
     if !runs_scripts && (table.has("script") || table.has("move_script")) {
-        findings.add(table.at, "[[notify]] with a script needs [scripts]: it says as whom scripts are run");
+        findings.add(table.at, "[[notify]] with a script needs [scripts], which sets the user that runs it");
     }
     if table.has("fifo") || table.has("move_script") {
         moves(table, findings).map(Target::Moves)

@@ -1,4 +1,4 @@
-//! What `agent.toml` may say, and what is said of one that is wrong.
+//! Tests of valid and invalid `agent.toml` files.
 
 use super::*;
 use crate::model::Role;
@@ -83,7 +83,7 @@ fn everything_can_be_set() {
 }
 
 #[test]
-fn every_problem_is_said_at_once_and_in_order() {
+fn all_problems_are_reported_in_order() {
     let problems = parse(
         r#"node = "D 1"
 roles = ["director", "webserver"]
@@ -106,11 +106,11 @@ colour = true
             "agent.toml:3:1: agent.toml has no key `adress`: did you mean `address`?",
             "agent.toml:4:13: `interface`: `an-interface-too-long` is not an interface name: use 1 to 15 characters without spaces, `/` and `:`",
             "agent.toml:5:10: `seeds`: `d2.example.org` is not an address: write one like 10.0.0.11 or 10.0.0.11:7400 (host names are not looked up)",
-            "agent.toml:5:28: `seeds`: 0.0.0.0 is not the address of one machine",
+            "agent.toml:5:28: `seeds`: 0.0.0.0 is not a unicast address",
             "agent.toml:5:39: `seeds`: port 65535 cannot be used: use 1 to 65534 (the guard listens on the next one)",
-            "agent.toml:5:57: `seeds`: fe80::1 is good on one link only: use a global address of the machine, or a unique local one (fd00::/8)",
+            "agent.toml:5:57: `seeds`: fe80::1 is link-local: use a global or unique local address (fd00::/8)",
             "agent.toml:5:68: `seeds`: `7` is not an address: write one like 10.0.0.11 or 10.0.0.11:7400 (host names are not looked up)",
-            "agent.toml:6:12: `data_dir`: `var/lib` is not an absolute path: begin it with `/`",
+            "agent.toml:6:12: `data_dir`: `var/lib` is not an absolute path: it must start with `/`",
             "agent.toml:7:10: `timing`: `man` is not a timing profile: use fast, lan or wan",
             "agent.toml:8:7: `log`: `inof` is not a log filter: use a level (off, error, warn, info, debug, trace), or module=level, separated by commas",
             "agent.toml:9:1: agent.toml has no key `colour`: it may have node, roles, address, interface, seeds, data_dir, socket, timing, log, zone, tls, scripts, api, track, notify, interfaces",
@@ -119,21 +119,21 @@ colour = true
 }
 
 #[test]
-fn a_node_has_an_address_of_either_family_and_its_seeds_are_of_the_same() {
+fn seeds_must_match_the_address_family() {
     let at = |address: &str, seeds: &str| {
         let config = parse(&format!("roles = [\"director\"]\naddress = \"{address}\"\nseeds = [{seeds}]\n"));
         config.map(|config| [vec![config.address], config.seeds].concat().iter().map(ToString::to_string).collect::<Vec<_>>())
     };
     let six = at("2001:db8::11", r#""[2001:db8::12]", "[fd00::13]:7500""#);
     assert_eq!(six.unwrap(), ["[2001:db8::11]:7400", "[2001:db8::12]:7400", "[fd00::13]:7500"]);
-    let family = "all nodes of a cluster have addresses of IPv4, or all of IPv6";
+    let family = "all nodes must use IPv4 or all IPv6";
     for (address, seeds, wrong, why) in [
-        ("2001:db8::11", r#""2001:db8::12", "10.0.0.12""#, "3:26: `seeds`: 10.0.0.12 is not of the family of `address`", family),
-        ("10.0.0.11", r#""2001:db8::12""#, "3:10: `seeds`: 2001:db8::12 is not of the family of `address`", family),
-        ("fe80::11", "", "2:11: `address`: fe80::11 is good on one link only", "fd00::/8"),
-        ("fe80::11%eth0", "", "2:11: `address`: fe80::11%eth0 is good on one link only", "fd00::/8"),
-        ("::ffff:10.0.0.11", "", "2:11: `address`: ::ffff:10.0.0.11 is an address of IPv4", "write 10.0.0.11"),
-        ("ff02::1", "", "2:11: `address`: ff02::1 is not the address of one machine", ""),
+        ("2001:db8::11", r#""2001:db8::12", "10.0.0.12""#, "3:26: `seeds`: 10.0.0.12 is not in the same address family as `address`", family),
+        ("10.0.0.11", r#""2001:db8::12""#, "3:10: `seeds`: 2001:db8::12 is not in the same address family as `address`", family),
+        ("fe80::11", "", "2:11: `address`: fe80::11 is link-local", "fd00::/8"),
+        ("fe80::11%eth0", "", "2:11: `address`: fe80::11%eth0 is link-local", "fd00::/8"),
+        ("::ffff:10.0.0.11", "", "2:11: `address`: ::ffff:10.0.0.11 is an IPv4-mapped address", "write 10.0.0.11"),
+        ("ff02::1", "", "2:11: `address`: ff02::1 is not a unicast address", ""),
         ("[10.0.0.11]", "", "2:11: `address`: `[10.0.0.11]` is not an address", ""),
     ] {
         let problems = at(address, seeds).unwrap_err();
@@ -143,28 +143,28 @@ fn a_node_has_an_address_of_either_family_and_its_seeds_are_of_the_same() {
 }
 
 #[test]
-fn syntax_errors_are_placed_too() {
+fn syntax_errors_have_positions() {
     let problems = parse("roles = [\"director\"]\naddress = \"10.0.0.11\nlog = = 3\n").unwrap_err();
     assert!(problems.iter().any(|line| line.starts_with("agent.toml:2:")), "{problems:?}");
     assert!(problems.iter().any(|line| line.starts_with("agent.toml:3:")), "{problems:?}");
 }
 
 #[test]
-fn a_node_needs_a_role_and_a_usable_name() {
+fn role_and_valid_name_are_required() {
     let problems = AgentConfig::parse("a", "roles = []\naddress = \"10.0.0.1\"", "_host.example").unwrap_err().lines();
     assert_eq!(problems.len(), 2, "{problems:?}");
-    assert!(problems[0].contains("this machine's host name will not do"), "{problems:?}");
-    assert!(problems[1].starts_with("a:1:9: `roles`: a node without a role does nothing"), "{problems:?}");
+    assert!(problems[0].contains("the host name is not a valid node name"), "{problems:?}");
+    assert!(problems[1].starts_with("a:1:9: `roles`: at least one role is required"), "{problems:?}");
 }
 
 #[test]
-fn a_socket_path_must_fit_the_kernels_field() {
+fn long_socket_path_is_rejected() {
     let text = format!("roles = [\"witness\"]\naddress = \"10.0.0.1\"\nsocket = \"/{}\"", "x".repeat(107));
-    assert_eq!(parse(&text).unwrap_err(), ["agent.toml:3:10: `socket`: a socket's path has at most 107 bytes, this one has 108"]);
+    assert_eq!(parse(&text).unwrap_err(), ["agent.toml:3:10: `socket`: a socket path has at most 107 bytes, but this one has 108"]);
 }
 
 #[test]
-fn certificates_of_ones_own_ca_are_given_whole_or_not_at_all() {
+fn incomplete_tls_table_is_rejected() {
     let problems =
         parse("roles = [\"director\"]\naddress = \"10.0.0.11\"\n[tls]\nkey = \"node.key\"\n[api]\nlisten = \"7443\"\n");
     let problems = problems.unwrap_err().join("\n");
@@ -174,27 +174,27 @@ fn certificates_of_ones_own_ca_are_given_whole_or_not_at_all() {
 }
 
 #[test]
-fn scripts_run_as_a_user_that_is_not_root() {
+fn script_user_cannot_be_root() {
     let scripts = |lines: &str| parse(&format!("roles = [\"director\"]\naddress = \"10.0.0.11\"\n[scripts]\n{lines}\n"));
     let read = scripts("user = 997").unwrap().scripts.unwrap();
     assert_eq!((read.user, read.directory), (ScriptUser::Id(997), DEFAULT_SCRIPTS.into()));
     for root in ["\"root\"", "\"0\"", "0"] {
         let problems = scripts(&format!("user = {root}")).unwrap_err();
         assert_eq!(problems.len(), 1);
-        assert!(problems[0].starts_with("agent.toml:4:8: `user`: scripts are not run as root: "), "{problems:?}");
+        assert!(problems[0].starts_with("agent.toml:4:8: `user`: scripts cannot run as root: "), "{problems:?}");
     }
     let problems = scripts("directory = \"checks\"\nusr = 1").unwrap_err();
     let said = [
         "3:1: [scripts] needs `user`",
-        "4:13: `directory`: `checks` is not an absolute path: begin it with `/`",
+        "4:13: `directory`: `checks` is not an absolute path: it must start with `/`",
         "5:1: [scripts] has no key `usr`: did you mean `user`?",
     ];
     assert_eq!(problems, said.map(|line| format!("agent.toml:{line}")));
-    assert!(scripts("user = \"a:b\"").unwrap_err()[0].contains("is not the name of a user"));
+    assert!(scripts("user = \"a:b\"").unwrap_err()[0].contains("is not a valid user name"));
 }
 
 #[test]
-fn interfaces_are_named_on_both_sides() {
+fn interface_map_validates_both_sides() {
     let problems = parse(
         "roles = [\"director\"]\naddress = \"10.0.0.11\"\n[interfaces]\neth0 = \"lo\"\n\"eth 1\" = \"ens4\"\neth2 = true\n",
     );
@@ -203,13 +203,13 @@ fn interfaces_are_named_on_both_sides() {
         [
             "agent.toml:4:8: `eth0`: VIPs go on the directors' network interface, not on `lo` (real servers use `lo` by themselves)",
             "agent.toml:5:1: [interfaces]: `eth 1` is not an interface name: use 1 to 15 characters without spaces, `/` and `:`",
-            "agent.toml:6:8: `eth2`: expected a text in quotes, found true or false",
+            "agent.toml:6:8: `eth2`: expected a string, found a boolean",
         ]
     );
 }
 
 #[test]
-fn a_member_needs_no_valid_host_name() {
+fn member_needs_no_valid_host_name() {
     let text = "roles = [\"director\"]\naddress = \"10.0.0.1\"\ndata_dir = \"/srv/lvs\"";
     let member_name = |data_dir: &Path| (data_dir == Path::new("/srv/lvs")).then(|| "d7".parse().unwrap());
     assert_eq!(AgentConfig::parse_on_node("a", text, "(none)", &member_name).unwrap().node.as_str(), "d7");

@@ -1,4 +1,4 @@
-//! Reads the tables `[[track]]`: what a node watches on itself.
+//! Parses the `[[track]]` tables.
 
 use super::{absolute_path, inner};
 use crate::{
@@ -14,7 +14,7 @@ use crate::{
 };
 use std::{collections::BTreeSet, ops::RangeInclusive, path::PathBuf, time::Duration};
 
-/// Most tracks of a node. Each may have a script or a thread under way.
+/// Maximum tracks per node. Each may occupy a script process or a thread.
 const MAX_TRACKS: usize = 32;
 const INTERVALS: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(3600);
 const TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_secs(3600);
@@ -31,7 +31,7 @@ enum TrackType {
     Process,
 }
 
-/// The keys that belong to one type of track each.
+/// The keys that are specific to one track type.
 struct KindKeys {
     script: Option<At<ScriptName>>,
     args: Vec<String>,
@@ -40,11 +40,11 @@ struct KindKeys {
     interface: Option<At<String>>,
     process: Option<At<String>>,
     pidfile: Option<At<String>>,
-    /// Those that are there, right or wrong.
+    /// The keys that are present, valid or not.
     given: Vec<(&'static str, TrackType)>,
 }
 
-/// Reads all of them. `runs_scripts`: there is a `[scripts]`.
+/// `runs_scripts` is true if the file has a `[scripts]` table.
 pub(super) fn read(table: &mut Table<'_>, runs_scripts: bool, findings: &mut ProblemCollector<'_>) -> Vec<Track> {
     let (mut tracks, mut names) = (Vec::new(), BTreeSet::new());
     for (number, table) in table.tables("track", "[[track]]", findings).into_iter().enumerate() {
@@ -54,7 +54,7 @@ pub(super) fn read(table: &mut Table<'_>, runs_scripts: bool, findings: &mut Pro
         }
         let Some(track) = one(table, runs_scripts, findings) else { continue };
         if !names.insert(track.name.clone()) {
-            findings.add(at, format!("[[track]] `{}` is there twice: give each a name of its own", track.name));
+            findings.add(at, format!("[[track]] `{}` appears twice: names must be unique", track.name));
         }
         tracks.push(track);
     }
@@ -92,13 +92,13 @@ fn one(mut table: Table<'_>, runs_scripts: bool, findings: &mut ProblemCollector
     })
 }
 
-/// `None`: it is wrong.
+/// Returns `None` if the weight is invalid.
 fn weight(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<Option<i16>> {
     let given = table.has("weight");
     let weight = table.optional("weight", integer::<i16>(WEIGHTS), findings);
     match &weight {
         Some(At { value: 0, at }) => {
-            findings.add(*at, "`weight`: 0 would change nothing: leave it out for a director that is the last to hold a VIP");
+            findings.add(*at, "`weight`: 0 has no effect: omit it to make the director a last resort when the track fails");
             None
         }
         None if given => None,
@@ -134,7 +134,7 @@ impl KindKeys {
         }
     }
 
-    /// `at`: where the table is.
+    /// `at` is the table's position.
     fn kind(self, of: TrackType, at: usize, runs_scripts: bool, findings: &mut ProblemCollector<'_>) -> Option<TrackKind> {
         for (key, other) in self.given.iter().filter(|(_, other)| *other != of) {
             findings.add(at, format!("`{key}` is for tracks of type \"{}\"; this one is \"{}\"", other.word(), of.word()));
@@ -148,7 +148,7 @@ impl KindKeys {
         match of {
             TrackType::Script => {
                 if !runs_scripts {
-                    findings.add(at, "[[track]] of type \"script\" needs [scripts]: it says as whom scripts are run");
+                    findings.add(at, "[[track]] of type \"script\" needs [scripts], which sets the user that runs it");
                 }
                 Some(TrackKind::Script { script: self.script?.value, args: self.args })
             }
@@ -175,7 +175,7 @@ impl TrackType {
         }
     }
 
-    /// The keys of which it needs one.
+    /// Exactly one of these keys is required.
     fn needs(self) -> &'static [&'static str] {
         match self {
             TrackType::Script => &["script"],
@@ -190,7 +190,7 @@ fn kind(text: &str) -> Decoded<TrackType> {
     [TrackType::Script, TrackType::File, TrackType::Interface, TrackType::Process]
         .into_iter()
         .find(|of| of.word() == text)
-        .ok_or_else(|| format!("`{}` is not a type of track: use script, file, interface or process", clip(text)))
+        .ok_or_else(|| format!("`{}` is not a track type: use script, file, interface or process", clip(text)))
 }
 
 fn pidfile(text: &str) -> Decoded<String> {
@@ -202,7 +202,7 @@ fn expectation(text: &str) -> Decoded<FileExpectation> {
         "number" => Ok(FileExpectation::Number),
         "present" => Ok(FileExpectation::Present),
         "absent" => Ok(FileExpectation::Absent),
-        other => Err(format!("`{}` is nothing to expect of a file: use number, present or absent", clip(other))),
+        other => Err(format!("`{}` is not a valid expectation: use number, present or absent", clip(other))),
     }
 }
 
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn tracks_have_their_defaults_and_all_can_be_set() {
+    fn tracks_parse_with_defaults_and_overrides() {
         let tracks = read(
             r#"
             [[track]]
@@ -272,13 +272,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said_with_its_place() {
+    fn track_errors_have_positions() {
         for (lines, said) in [
             ("type = \"file\"\npath = \"/x\"", "a:4:1: [[track]] needs `name`"),
             ("name = \"a\"", "a:4:1: [[track]] needs `type`"),
             (
                 "name = \"a\"\ntype = \"proc\"",
-                "a:6:8: `type`: `proc` is not a type of track: use script, file, interface or process",
+                "a:6:8: `type`: `proc` is not a track type: use script, file, interface or process",
             ),
             ("name = \"a\"\ntype = \"file\"", "a:4:1: [[track]] of type \"file\" needs `path`"),
             ("name = \"a\"\ntype = \"process\"", "a:4:1: [[track]] of type \"process\" needs `process` or `pidfile`"),
@@ -286,14 +286,14 @@ mod tests {
                 "name = \"a\"\ntype = \"process\"\nprocess = \"b\"\npidfile = \"/b\"",
                 "a:4:1: [[track]] of type \"process\" needs `process` or `pidfile`, and only one of them",
             ),
-            ("name = \"a\"\ntype = \"file\"\npath = \"x\"", "a:7:8: `path`: `x` is not an absolute path: begin it with `/`"),
+            ("name = \"a\"\ntype = \"file\"\npath = \"x\"", "a:7:8: `path`: `x` is not an absolute path: it must start with `/`"),
             (
                 "name = \"a\"\ntype = \"file\"\npath = \"/x\"\nscript = \"b\"",
                 "a:4:1: `script` is for tracks of type \"script\"; this one is \"file\"",
             ),
             (
                 "name = \"a\"\ntype = \"file\"\npath = \"/x\"\nweight = 0",
-                "a:8:10: `weight`: 0 would change nothing: leave it out for a director that is the last to hold a VIP",
+                "a:8:10: `weight`: 0 has no effect: omit it to make the director a last resort when the track fails",
             ),
             (
                 "name = \"a\"\ntype = \"file\"\npath = \"/x\"\nweight = -1000",
@@ -311,7 +311,7 @@ mod tests {
             assert_eq!(read(&format!("[[track]]\n{lines}\n")), Err(vec![said.to_owned()]), "{lines}");
         }
         let twice = "[[track]]\nname = \"a\"\ntype = \"interface\"\ninterface = \"eth1\"\n".repeat(2);
-        assert_eq!(read(&twice), Err(vec!["a:8:1: [[track]] `a` is there twice: give each a name of its own".to_owned()]));
+        assert_eq!(read(&twice), Err(vec!["a:8:1: [[track]] `a` appears twice: names must be unique".to_owned()]));
         let many =
             |count| (0..count).map(|n| format!("[[track]]\nname = \"t{n}\"\ntype = \"interface\"\ninterface = \"eth1\"\n"));
         assert_eq!(read(&many(32).collect::<String>()).unwrap().len(), 32);
@@ -319,6 +319,6 @@ mod tests {
         let text =
             "roles = [\"director\"]\naddress = \"10.0.0.11\"\n[[track]]\nname = \"a\"\ntype = \"script\"\nscript = \"b\"\n";
         let problems = AgentConfig::parse("a", text, "d1").unwrap_err().lines();
-        assert_eq!(problems, ["a:3:1: [[track]] of type \"script\" needs [scripts]: it says as whom scripts are run"]);
+        assert_eq!(problems, ["a:3:1: [[track]] of type \"script\" needs [scripts], which sets the user that runs it"]);
     }
 }

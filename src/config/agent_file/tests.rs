@@ -1,4 +1,5 @@
-//! What `configure` writes is read as it was meant, and its files, the package's and people's are told apart.
+//! Tests that generated files parse back, and that generated, packaged and edited files are
+//! distinguished.
 
 use super::*;
 use crate::{
@@ -36,7 +37,7 @@ fn parse(text: &str) -> AgentConfig {
 }
 
 #[test]
-fn a_written_file_means_what_was_asked_for_and_is_known_again() {
+fn generated_file_parses_back_and_is_recognised() {
     for file in [file(), full()] {
         let text = file.text();
         assert!(file.is_said_by(&parse(&text)), "{text}");
@@ -53,7 +54,7 @@ fn a_written_file_means_what_was_asked_for_and_is_known_again() {
 }
 
 #[test]
-fn any_edit_makes_a_file_a_persons() {
+fn any_edit_is_detected() {
     let text = full().text();
     let edits = [
         text.replace("10.0.0.11", "10.0.0.12"),
@@ -79,7 +80,7 @@ fn uncommented() -> String {
 }
 
 #[test]
-fn the_packages_file_is_politely_refused_as_it_is() {
+fn unedited_template_is_rejected_with_a_hint() {
     assert_eq!(FileOrigin::of(TEMPLATE), FileOrigin::SetsNothing);
     let refused = parse_agent(Path::new(agent::DEFAULT_FILE), TEMPLATE).unwrap_err();
     assert!(matches!(refused, LoadError::SaysNothing { .. }));
@@ -95,14 +96,14 @@ fn the_packages_file_is_politely_refused_as_it_is() {
 }
 
 #[test]
-fn the_packages_file_has_every_key_with_its_default() {
+fn template_has_every_key_with_its_default() {
     let config = parse(&uncommented());
     assert_eq!(config.data_dir, Path::new(agent::DEFAULT_DATA_DIR));
     assert_eq!(config.socket, Path::new(agent::DEFAULT_SOCKET));
     assert_eq!((config.log.as_str(), config.timing, config.seeds.len()), (agent::DEFAULT_LOG, TimingProfile::default(), 0));
     assert_eq!(config.scripts.unwrap().directory, Path::new(agent::DEFAULT_SCRIPTS));
     assert!(config.tls.is_some() && config.api_listen.is_some() && config.zone.is_some() && config.interface.is_some());
-    // The rows of the table in the documentation are what there is.
+    // The manual's table lists all keys.
     let documented = include_str!("../../../docs/configuration.md");
     let (_, table) = documented.split_once("## agent.toml").unwrap();
     let rows = table.split("\n```").next().unwrap().lines().filter_map(|line| line.strip_prefix("| `")?.split(" | ").next());

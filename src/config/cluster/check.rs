@@ -1,4 +1,4 @@
-//! `[service.check]` and `[service.server.check]`: what is asked, how often, and how many answers count. Read and written.
+//! Parses and writes `[service.check]` and `[service.server.check]`.
 
 mod dns;
 mod file;
@@ -31,21 +31,19 @@ use std::{
 };
 pub(super) use way::Asked;
 
-/// Time between probes where `interval` is not given.
 const DEFAULT_INTERVAL: Duration = Duration::from_secs(1);
-/// `fall` and `rise` where they are not given.
+/// Default `fall` and `rise`.
 const DEFAULT_COUNT: u8 = 2;
 
 const INTERVALS: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(3600);
 const TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_secs(3600);
 const COUNTS: RangeInclusive<i64> = 1..=10;
-/// The more there are, the less often each of them asks.
+/// Each observer probes less often as their number grows.
 const WITNESSES: RangeInclusive<i64> = 0..=20;
 
-/// Most checks that one server is asked.
+/// Maximum checks per server.
 const MAX_CHECKS: usize = 16;
 
-/// `timeout` where it is not given: half a second, but never longer than the interval.
 fn default_timeout(interval: Duration) -> Duration {
     interval.min(Duration::from_millis(500))
 }
@@ -63,7 +61,7 @@ enum CheckType {
 }
 
 impl CheckType {
-    /// All of them, in the order in which people are told.
+    /// All types, in the order that error messages list them.
     fn all() -> impl Iterator<Item = Self> {
         let first = [Self::Steps(Transport::Tcp), Self::Http, Self::Script, Self::File, Self::Process, Self::Ping];
         let first = first.into_iter().chain([Self::Steps(Transport::Udp), Self::Dns]);
@@ -84,7 +82,7 @@ impl CheckType {
     }
 }
 
-/// Keys of some types only, and which these are.
+/// Type-specific keys, with a description of the types that accept them.
 pub(super) const KEYS_OF_TYPES: [(&str, &str); 35] = [
     ("path", "\"http\" and \"file\""),
     ("host", "\"http\""),
@@ -123,10 +121,10 @@ pub(super) const KEYS_OF_TYPES: [(&str, &str); 35] = [
     ("expiry", "protocols that have TLS"),
 ];
 
-/// Reads the checks, all of which must be passed. The inner ones are absent where something in them is wrong.
+/// Parses a list of checks. An invalid check yields `None`.
 pub(super) fn read(tables: Vec<Table<'_>>, who: Asked<'_>, findings: &mut ProblemCollector<'_>) -> Vec<At<Option<Check>>> {
     if let Some(beyond) = tables.get(MAX_CHECKS) {
-        findings.add(beyond.at, format!("there are {} checks: {MAX_CHECKS} at most for a server", tables.len()));
+        findings.add(beyond.at, format!("too many checks ({}): at most {MAX_CHECKS} per server", tables.len()));
     }
     tables.into_iter().map(|table| At { at: table.at, value: read_one(table, who, findings) }).collect()
 }
@@ -145,7 +143,7 @@ fn read_one(mut table: Table<'_>, who: Asked<'_>, findings: &mut ProblemCollecto
         None => None,
     };
     for (key, types) in KEYS_OF_TYPES {
-        // Without a type nobody can tell which keys are right.
+        // Without a valid type, the allowed keys are unknown.
         if let (Some(at), Some(asked)) = (table.unread(key), asked) {
             findings.add(at, format!("`{key}` is for checks of type {types}; this one is \"{}\"", asked.name()));
         }
@@ -179,7 +177,7 @@ fn check_type(text: &str) -> Decoded<CheckType> {
             None => format!("use one of {}", CheckType::all().map(CheckType::name).collect::<Vec<_>>().join(", ")),
         },
     };
-    Err(format!("`{}` is not a type of check: {hint}", clip(text)))
+    Err(format!("`{}` is not a check type: {hint}", clip(text)))
 }
 
 pub(super) fn write<'c>(out: &mut String, who: Asked<'_>, checks: impl IntoIterator<Item = &'c Check>) -> fmt::Result {

@@ -1,4 +1,4 @@
-//! `[ipvs.sync]`: directors tell each other of connections, read and written.
+//! Parses and writes `[ipvs.sync]`.
 
 use super::places::PORTS;
 use crate::{
@@ -15,10 +15,11 @@ use std::{
     ops::RangeInclusive,
 };
 
-/// What every kernel takes for a director that hears (`start_sync_thread` in `net/netfilter/ipvs/ip_vs_sync.c`).
+/// The range that every kernel accepts for a backup daemon (`start_sync_thread` in
+/// `net/netfilter/ipvs/ip_vs_sync.c`).
 const MAX_BYTES: RangeInclusive<i64> = 1024..=65487;
 
-/// What could be read of it, as far as it is right.
+/// Invalid values are reported and replaced by defaults.
 pub(super) fn read(mut table: Table<'_>, findings: &mut ProblemCollector<'_>) -> At<ConnectionSync> {
     let at = table.at;
     let group = table.optional("group", text(group), findings);
@@ -42,17 +43,18 @@ pub(super) fn read(mut table: Table<'_>, findings: &mut ProblemCollector<'_>) ->
 
 fn group(text: &str) -> Decoded<IpAddr> {
     let group = text.parse().ok().filter(IpAddr::is_multicast);
-    group.ok_or_else(|| format!("`{}` is no multicast group like 224.0.0.81 or ff02::81", clip(text)))
+    group.ok_or_else(|| format!("`{}` is not a multicast group like 224.0.0.81 or ff02::81", clip(text)))
 }
 
-/// Every director hears of connections, the holder of a VIP too: a kernel that then forwards nothing would serve nobody.
+/// Every director runs the backup daemon, including the active one, so `backup_only` would stop all
+/// forwarding.
 pub(super) fn check<'v>(
     sync: &At<ConnectionSync>,
     mut sysctls: impl Iterator<Item = &'v IpvsValues>,
     findings: &mut ProblemCollector<'_>,
 ) {
     if sysctls.any(|values| values.get("backup_only").is_some_and(|value| value != "0")) {
-        findings.add(sync.at, "with [ipvs.sync], `backup_only` keeps directors from forwarding: leave it out of the sysctls");
+        findings.add(sync.at, "with [ipvs.sync], `backup_only` stops directors from forwarding: remove it from the sysctls");
     }
 }
 

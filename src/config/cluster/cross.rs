@@ -1,4 +1,5 @@
-//! What must hold between the parts of a cluster file: names that exist once, references that lead somewhere, addresses with one use.
+//! Cross-validation of a cluster file: unique names, valid references and non-conflicting
+//! addresses.
 
 use super::{Draft, MAX_CHECKED, MAX_DESTINATIONS, MAX_IPVS_SERVICES, limits::Tally, server::DraftServer, service::DraftService};
 use crate::{
@@ -25,7 +26,6 @@ mod ways_back;
 /// The addresses of each VIP group.
 type Groups<'d> = BTreeMap<&'d VipName, BTreeSet<IpAddr>>;
 
-/// Adds a finding for everything that does not fit together.
 pub(super) fn check(draft: &Draft, findings: &mut ProblemCollector<'_>) {
     // Beyond these limits the other checks could take very long.
     if !totals(draft, findings) {
@@ -58,7 +58,7 @@ pub(super) fn check(draft: &Draft, findings: &mut ProblemCollector<'_>) {
     virtual_routers::check(&draft.vips, findings);
 }
 
-/// Counts again what the outline has counted, since inline tables have no header.
+/// Repeats the outline's counts, which miss inline tables because they have no header.
 fn totals(draft: &Draft, findings: &mut ProblemCollector<'_>) -> bool {
     let [mut vips, mut services, mut servers] = Tally::all();
     let mut checked = Tally::new("servers with a check", MAX_CHECKED);
@@ -85,7 +85,7 @@ fn group_sizes(draft: &Draft, findings: &mut ProblemCollector<'_>) {
     for vip in draft.vips.iter().filter(|vip| vip.vrrp.is_none() && vip.addresses.len() <= MAX_ADDRESSES) {
         let addresses = vip.addresses.iter().map(|address| address.value).collect();
         if address_set::to_bytes(&addresses).len() > MAX_ADDRESS_SET_BYTES {
-            findings.add(vip.at, "the addresses of this VIP group are of too many networks for one lease: make two groups");
+            findings.add(vip.at, "this VIP group's addresses span too many networks for one lease message: split it into two groups");
         }
     }
 }
@@ -98,18 +98,18 @@ fn names(draft: &Draft, findings: &mut ProblemCollector<'_>) {
     }
 }
 
-/// Commands find names in any case, so two names must differ in more than that.
+/// Commands match names case-insensitively, so names must differ in more than case.
 fn unique<'d, T: Display + 'd>(what: &str, names: impl Iterator<Item = &'d At<T>>, findings: &mut ProblemCollector<'_>) {
     let mut seen = BTreeMap::new();
     for name in names {
         if let Some(first) = first_use(&mut seen, name.value.to_string().to_ascii_lowercase(), name.at) {
             let line = findings.line_of(first);
-            findings.add(name.at, format!("another {what} is called `{}` already (line {line})", name.value));
+            findings.add(name.at, format!("another {what} is already named `{}` (line {line})", name.value));
         }
     }
 }
 
-/// Where `key` was used before, if it was.
+/// Records `key` and returns the position of its earlier use, if any.
 fn first_use<K: Ord>(seen: &mut BTreeMap<K, usize>, key: K, at: usize) -> Option<usize> {
     let first = *seen.entry(key).or_insert(at);
     (first != at).then_some(first)
@@ -120,13 +120,13 @@ fn vip_addresses(draft: &Draft, findings: &mut ProblemCollector<'_>) {
     for address in draft.vips.iter().flat_map(|vip| &vip.addresses) {
         if let Some(first) = first_use(&mut seen, address.value, address.at) {
             let line = findings.line_of(first);
-            findings.add(address.at, format!("{} is a VIP already (line {line})", address.value));
+            findings.add(address.at, format!("{} is already a VIP (line {line})", address.value));
         }
     }
 }
 
 fn vip_references(draft: &Draft, findings: &mut ProblemCollector<'_>) {
-    // With a nameless group in the file, a reference may well mean that one.
+    // A dangling reference may mean the group whose name is invalid.
     if draft.vips.iter().any(|vip| vip.name.is_none()) {
         return;
     }
@@ -139,20 +139,21 @@ fn vip_references(draft: &Draft, findings: &mut ProblemCollector<'_>) {
             Some(near) => format!("did you mean `{near}`?"),
             None => format!("add a [[vip]] with name = \"{}\"", vip.value),
         };
-        findings.add(vip.at, format!("no VIP group is called `{}`: {hint}", vip.value));
+        findings.add(vip.at, format!("no VIP group is named `{}`: {hint}", vip.value));
     }
 }
 
-/// Clients reach a service by an address of its group.
+/// A service needs a group that has addresses.
 fn served_nowhere(draft: &Draft, findings: &mut ProblemCollector<'_>) {
     let without = draft.vips.iter().filter(|vip| vip.has_no_address()).filter_map(|vip| vip.name.as_ref());
     let without: BTreeSet<&VipName> = without.map(|name| &name.value).collect();
     for vip in draft.services.iter().filter_map(|service| service.vip.as_ref()).filter(|vip| without.contains(&vip.value)) {
-        findings.add(vip.at, format!("VIP group `{}` has no address by which clients could reach a service", vip.value));
+        findings.add(vip.at, format!("VIP group `{}` has no address, so it cannot have services", vip.value));
     }
 }
 
-/// Routes of IPv6 that differ in nothing but their source are one in the kernel: whoever lets go of it first would take it from the other.
+/// The kernel treats IPv6 routes that differ only in their source as one, so releasing either group
+/// would delete both.
 fn shared_routes(draft: &Draft, findings: &mut ProblemCollector<'_>) {
     let mut seen = BTreeMap::new();
     for vip in &draft.vips {
@@ -162,7 +163,7 @@ fn shared_routes(draft: &Draft, findings: &mut ProblemCollector<'_>) {
             if let Some(first) = first_use(&mut seen, key, *at) {
                 let line = findings.line_of(first);
                 let to = route.to;
-                findings.add(*at, format!("there is such a route to {to} already (line {line}): give it a `metric` of its own"));
+                findings.add(*at, format!("an identical route to {to} already exists (line {line}): give this one a different `metric`"));
             }
         }
     }
@@ -171,11 +172,11 @@ fn shared_routes(draft: &Draft, findings: &mut ProblemCollector<'_>) {
 fn chosen_addresses(service: &DraftService, groups: &Groups<'_>, findings: &mut ProblemCollector<'_>) {
     let Some(of_group) = service.vip.as_ref().and_then(|vip| groups.get(&vip.value)) else { return };
     for chosen in service.addresses.iter().filter(|chosen| !of_group.contains(&chosen.value)) {
-        findings.add(chosen.at, format!("{} is no address of the service's VIP group", chosen.value));
+        findings.add(chosen.at, format!("{} is not an address of the service's VIP group", chosen.value));
     }
 }
 
-/// The addresses on which a service is served; none where its group is not known.
+/// The service's addresses; empty if its group is unknown.
 fn addresses_of(service: &DraftService, groups: &Groups<'_>) -> BTreeSet<IpAddr> {
     let of_group = service.vip.as_ref().and_then(|vip| groups.get(&vip.value));
     let chosen = |address: &&IpAddr| service.addresses.is_empty() || service.addresses.iter().any(|own| own.value == **address);
@@ -191,7 +192,7 @@ fn listeners(draft: &Draft, groups: &Groups<'_>, findings: &mut ProblemCollector
         let addresses = addresses_of(service, groups);
         if count <= MAX_IPVS_SERVICES && count + listener.value.count() * addresses.len() > MAX_IPVS_SERVICES {
             let all = format!(
-                "every port on every address is a service of IPVS, and there are more than {MAX_IPVS_SERVICES} with this one"
+                "this service brings the total above {MAX_IPVS_SERVICES} IPVS services (one per port and address)"
             );
             findings.add(listener.at, all);
         }
@@ -212,17 +213,17 @@ fn listeners(draft: &Draft, groups: &Groups<'_>, findings: &mut ProblemCollector
             }),
         };
         if let Some((first, what)) = taken {
-            findings.add(listener.at, format!("{what} has a service already (line {})", findings.line_of(first)));
+            findings.add(listener.at, format!("{what} already has a service (line {})", findings.line_of(first)));
         }
     }
 }
 
-/// Counts a service's destinations to `sum`, and tells where there are too many: once.
+/// Adds a service's destinations to `sum`, and reports the first service that exceeds the limit.
 fn destinations(service: &DraftService, ports: usize, sum: &mut usize, findings: &mut ProblemCollector<'_>) {
     let before = std::mem::replace(sum, *sum + ports * service.servers.len());
     if before <= MAX_DESTINATIONS && *sum > MAX_DESTINATIONS {
         let all = format!(
-            "every server is a destination of IPVS for every port on every address: {sum} with this service, {MAX_DESTINATIONS} at most"
+            "this service brings the total to {sum} IPVS destinations (one per server, port and address); the limit is {MAX_DESTINATIONS}"
         );
         findings.add(service.at, all);
     }
@@ -234,12 +235,12 @@ fn server_addresses(service: &DraftService, vips: &BTreeSet<IpAddr>, findings: &
     for server in &service.servers {
         let Some(address) = &server.address else { continue };
         if vips.contains(&address.value) {
-            findings.add(address.at, format!("{} is a VIP: a server needs an address of its own", address.value));
+            findings.add(address.at, format!("{} is a VIP: a server needs its own address", address.value));
         }
         let port = server.port.as_ref().map(|port| port.value).or(own_port);
         if let Some(first) = first_use(&mut seen, (address.value, port), address.at) {
             let line = findings.line_of(first);
-            findings.add(address.at, format!("{} is a server of this service already (line {line})", address.value));
+            findings.add(address.at, format!("{} is already a server of this service (line {line})", address.value));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `forward`, `source_nat` and the keys of tunnels, which a service has for all its servers and a server for itself: read and written.
+//! Parses and writes `forward`, `source_nat` and the tunnel keys of a service or server.
 
 use super::places::PORTS;
 use crate::{
@@ -11,12 +11,12 @@ use crate::{
 };
 use std::fmt::{self, Write};
 
-/// What only tunnels have.
 const OF_TUNNELS: [&str; 3] = ["tunnel", "tunnel_port", "tunnel_checksum"];
-/// The port that IANA has given to GUE.
+/// The IANA port for GUE.
 const DEFAULT_GUE_PORT: u16 = 6080;
 
-/// Reads the keys of a service or a server. `inherited` is what holds where none of them is given; it is `None` where that is wrong.
+/// `inherited` applies if none of the keys is given. It is `None` if the inherited value was
+/// invalid.
 pub(super) fn read(
     table: &mut Table<'_>,
     inherited: Option<ForwardMethod>,
@@ -70,7 +70,7 @@ pub(super) fn read(
 }
 
 fn method(text: &str) -> Decoded<&'static str> {
-    // Also as `ipvsadm -L` and ldirectord call them.
+    // Also accepts the names used by `ipvsadm -L` and ldirectord.
     match text {
         "dr" | "route" | "gate" => Ok("dr"),
         "nat" | "masq" => Ok("nat"),
@@ -83,7 +83,7 @@ fn tunnel(text: &str) -> Decoded<&'static str> {
     ["ipip", "gre", "gue"]
         .into_iter()
         .find(|name| *name == text)
-        .ok_or_else(|| format!("`{}` is not a type of tunnel: use ipip, gre or gue", clip(text)))
+        .ok_or_else(|| format!("`{}` is not a tunnel type: use ipip, gre or gue", clip(text)))
 }
 
 const CHECKSUMS: [(&str, TunnelChecksum); 3] =
@@ -91,10 +91,9 @@ const CHECKSUMS: [(&str, TunnelChecksum); 3] =
 
 fn checksum(text: &str) -> Decoded<TunnelChecksum> {
     let found = CHECKSUMS.into_iter().find(|(name, _)| *name == text).map(|(_, checksum)| checksum);
-    found.ok_or_else(|| format!("`{}` is not a checksum of tunnels: use none, full or remote", clip(text)))
+    found.ok_or_else(|| format!("`{}` is not a tunnel checksum: use none, full or remote", clip(text)))
 }
 
-/// Writes the keys, each line after `indent`.
 pub(super) fn write(out: &mut String, indent: &str, method: ForwardMethod) -> fmt::Result {
     writeln!(out, "{indent}forward = {}", quoted(method.name()))?;
     if method == ForwardMethod::SourceNat {

@@ -1,4 +1,4 @@
-//! `[ipvs]`: settings of IPVS itself on the directors, read and written.
+//! Parses and writes `[ipvs]`.
 
 use super::{connection_sync, places::HOMES};
 use crate::{
@@ -17,11 +17,10 @@ use std::{
 };
 use toml::de::DeValue;
 
-/// As in ipvsadm(8).
+/// The range in ipvsadm(8).
 const SECONDS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(31 * 24 * 3600);
 const MAX_VALUE_BYTES: usize = 256;
 
-/// Reads the table, as far as it is right.
 pub(super) fn read(mut table: Table<'_>, findings: &mut ProblemCollector<'_>) -> IpvsSettings {
     let all = values(&mut table, "[ipvs.sysctl]", findings);
     let nodes = table.table("node", "[ipvs.node]", findings);
@@ -40,14 +39,14 @@ pub(super) fn read(mut table: Table<'_>, findings: &mut ProblemCollector<'_>) ->
     IpvsSettings { all, nodes, sync: sync.map(|sync| sync.value) }
 }
 
-/// Time-outs, and the sysctls in the table below, which is headed `title`.
+/// Parses the timeouts and the sysctl subtable, whose header is `title`.
 fn values(table: &mut Table<'_>, title: &'static str, findings: &mut ProblemCollector<'_>) -> IpvsValues {
     let sysctls = table.table("sysctl", title, findings);
     let mut values = sysctls.map_or_else(BTreeMap::new, |table| table.each(sysctl, setting, findings));
     for name in TIMEOUTS {
         if let Some(timeout) = table.optional(name, text(value::duration(SECONDS)), findings) {
             if timeout.value.subsec_nanos() != 0 {
-                findings.add(timeout.at, format!("`{name}`: the kernel counts whole seconds here"));
+                findings.add(timeout.at, format!("`{name}`: use whole seconds"));
             }
             values.insert(name.to_owned(), timeout.value.as_secs().to_string());
         }
@@ -55,13 +54,13 @@ fn values(table: &mut Table<'_>, title: &'static str, findings: &mut ProblemColl
     values
 }
 
-/// The last part of `net.ipv4.vs.NAME`: also one that only newer kernels have.
+/// The `NAME` of `net.ipv4.vs.NAME`. Unknown names are allowed, for newer kernels.
 fn sysctl(name: &str) -> Decoded<String> {
     let legal = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
     if !name.is_empty() && name.len() <= 64 && name.chars().all(legal) && !TIMEOUTS.contains(&name) {
         return Ok(name.to_owned());
     }
-    Err(format!("`{}` is no sysctl of net.ipv4.vs: write its last part, like `conn_reuse_mode`", clip(name)))
+    Err(format!("`{}` is not a valid sysctl name: give the part after net.ipv4.vs, like `conn_reuse_mode`", clip(name)))
 }
 
 fn setting(value: &DeValue<'_>) -> Decoded<String> {
@@ -72,7 +71,7 @@ fn setting(value: &DeValue<'_>) -> Decoded<String> {
             let text: String = parsed(other)?;
             let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
             let is_shown = !words.is_empty() && words.len() <= MAX_VALUE_BYTES && !words.chars().any(char::is_control);
-            is_shown.then_some(words).ok_or_else(|| format!("`{}` is no value of a sysctl", clip(&text)))
+            is_shown.then_some(words).ok_or_else(|| format!("`{}` is not a valid sysctl value", clip(&text)))
         }
     }
 }

@@ -1,23 +1,21 @@
-//! The most that a cluster file may contain.
+//! Size limits of a cluster file.
 
 use crate::config::problem::ProblemCollector;
 
-/// Longest cluster file.
 pub const MAX_FILE_BYTES: usize = 64 << 20;
-/// Most VIP groups of a cluster: each has a lease of its own, renewed several times a second.
+/// Each VIP group has its own lease, renewed several times a second.
 pub const MAX_VIPS: usize = 1024;
-/// Most services of a cluster.
 pub const MAX_SERVICES: usize = 65536;
-/// Most IPVS services: one for each port of a service on each of its addresses.
+/// Each port on each address of a service is one IPVS service.
 pub const MAX_IPVS_SERVICES: usize = 65536;
-/// Most servers of all services together.
+/// Summed over all services.
 pub const MAX_SERVERS: usize = 262_144;
-/// Most of them that have a check: every observer gossips what it finds of each.
+/// Servers with a health check. Every observer gossips its result for each.
 pub const MAX_CHECKED: usize = 16384;
-/// Most destinations in IPVS: each server of a service for each of its ports on each of its addresses.
+/// Each server is one destination per port and address of its service.
 pub const MAX_DESTINATIONS: usize = 1 << 20;
 
-/// Counts things of one kind against their limit.
+/// Counts items of one kind against a limit.
 pub(super) struct Tally {
     what: &'static str,
     max: usize,
@@ -35,7 +33,7 @@ impl Tally {
         [Self::new("VIP groups", MAX_VIPS), Self::new("services", MAX_SERVICES), Self::new("servers", MAX_SERVERS)]
     }
 
-    /// Counts the thing at the byte `at`.
+    /// Counts the item at byte offset `at`.
     pub(super) fn count(&mut self, at: usize) {
         if self.total == self.max {
             self.first_beyond = Some(at);

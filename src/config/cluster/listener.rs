@@ -1,4 +1,4 @@
-//! `protocol`, `port` and `mark` of a service: which packets are for it, read and written.
+//! Parses and writes a service's `protocol`, `port` and `mark`.
 
 use super::places::PORTS;
 use crate::{
@@ -12,10 +12,9 @@ use crate::{
 use std::fmt::{self, Write};
 use toml::de::DeValue;
 
-/// Most entries in a list of ports.
+/// Maximum entries in a port list.
 const MAX_ENTRIES: usize = 256;
 
-/// Reads the keys; `None` where something in them is wrong.
 pub(super) fn read(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<At<Listener>> {
     let protocol = table.optional("protocol", parsed::<Protocol>, findings);
     if !table.has("mark") {
@@ -27,7 +26,7 @@ pub(super) fn read(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -
     let mark = table.optional("mark", integer::<u32>(1..=i64::from(u32::MAX)), findings);
     let port = table.optional("port", ports, findings).map(|port| ("port", port.at));
     for (key, at) in protocol.map(|protocol| ("protocol", protocol.at)).into_iter().chain(port) {
-        findings.add(at, format!("`{key}` says nothing beside `mark`: a service takes packets either by port or by mark"));
+        findings.add(at, format!("`{key}` cannot be combined with `mark`: a service matches either by port or by mark"));
     }
     mark.map(|mark| At { at: mark.at, value: Listener::Mark(mark.value) })
 }
@@ -35,7 +34,7 @@ pub(super) fn read(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -
 fn ports(value: &DeValue<'_>) -> Decoded<Ports> {
     let ranges = match value {
         DeValue::String(text) if text.trim().eq_ignore_ascii_case("all") => return Ok(Ports::all()),
-        DeValue::Array(items) if items.is_empty() => return Err("an empty list names no port".to_owned()),
+        DeValue::Array(items) if items.is_empty() => return Err("the list is empty".to_owned()),
         DeValue::Array(items) if items.len() > MAX_ENTRIES => {
             return Err(format!("the list has {} entries: {MAX_ENTRIES} at most", items.len()));
         }
@@ -55,7 +54,7 @@ fn range(value: &DeValue<'_>) -> Decoded<PortRange> {
     match (port(first), port(last)) {
         (Some(first), Some(last)) if first <= last => Ok(PortRange { first, last }),
         _ => {
-            Err(with_suspect(format!("`{}` is no port: write 80, \"8000-8010\", a list of these, or \"all\"", clip(text)), text))
+            Err(with_suspect(format!("`{}` is not a port: write 80, \"8000-8010\", a list of these, or \"all\"", clip(text)), text))
         }
     }
 }

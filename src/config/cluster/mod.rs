@@ -1,4 +1,7 @@
-//! The cluster file: VIP groups, services, servers and checks, as a [`RuleSet`].
+//! Parses and writes the cluster file.
+//!
+//! The TOML tree is walked by hand rather than deserialised, because serde stops at the first error
+//! and loses positions.
 
 mod check;
 mod connection_sync;
@@ -36,7 +39,7 @@ pub use part_places::PartPlaces;
 use places::HOMES;
 use std::{collections::BTreeMap, fmt, time::Duration};
 
-/// A cluster file as far as it could be read: each value with its place, absent where it is wrong.
+/// A partly validated cluster file. Each value has its position, and invalid ones are absent.
 #[derive(Default)]
 struct Draft {
     vips: Vec<vip::DraftVip>,
@@ -92,7 +95,8 @@ impl Draft {
         self.remove_servers_after = root.table("nodes", "[nodes]", findings).and_then(|table| nodes::read(table, findings));
     }
 
-    /// Spells each reference to a VIP group as the group's name is, and each `sync` as its first use.
+    /// Normalises the case of VIP group references to the group's own name, and of each `sync` to
+    /// its first use.
     fn unify_case(&mut self) {
         let names = self.vips.iter().filter_map(|vip| Some(&vip.name.as_ref()?.value));
         let names: BTreeMap<_, _> = names.map(|name| (name.as_str().to_ascii_lowercase(), name)).collect();
@@ -107,7 +111,7 @@ impl Draft {
         }
     }
 
-    /// The rule set, if nothing is missing.
+    /// Returns `None` if any value is missing.
     fn into_rules(self) -> Option<RuleSet> {
         let vips: Option<Vec<VipGroup>> = self.vips.into_iter().map(vip::DraftVip::into_group).collect();
         let services: Option<Vec<Service>> = self.services.into_iter().map(service::DraftService::into_service).collect();
@@ -121,8 +125,8 @@ impl Draft {
     }
 }
 
-/// Writes a rule set as a cluster file that reads back as the same rule set, groups and services by name. Defaults that people rarely change are left
-/// out.
+/// Renders a cluster file that parses back to the same rule set. Groups and services are sorted by
+/// name, and rarely changed defaults are omitted.
 pub fn to_toml(rules: &RuleSet) -> String {
     let part = |write: &dyn Fn(&mut String) -> fmt::Result| {
         let mut text = String::new();
@@ -137,10 +141,10 @@ pub fn to_toml(rules: &RuleSet) -> String {
     vips.chain(services).chain([ipvs, placement, nodes]).filter(|part| !part.is_empty()).collect::<Vec<_>>().join("\n")
 }
 
-/// Reads a cluster file's text. `file` is its name in messages.
+/// Parses a cluster file. `file` names it in messages.
 ///
 /// # Errors
-/// Everything that is wrong with it, in the file's order.
+/// All problems, in file order.
 pub fn parse(file: &str, text: &str) -> Result<RuleSet, Problems> {
     let mut findings = ProblemCollector::new(file, text);
     let Some(outline) = Outline::of(text, &mut findings) else { return findings.finish(None) };
@@ -159,11 +163,11 @@ pub fn parse(file: &str, text: &str) -> Result<RuleSet, Problems> {
     findings.finish(draft.into_rules())
 }
 
-/// Reads a cluster file that is to become the cluster's rules. One without any VIP group would delete all, whatever settings it has: that is an error unless
-/// `prune` says that it is meant.
+/// Parses a cluster file for `apply`. A file without VIP groups would delete everything, so it is
+/// an error unless `prune` is set.
 ///
 /// # Errors
-/// As [`parse`].
+/// Those of [`parse`], and the above.
 pub fn parse_to_apply(file: &str, text: &str, prune: bool) -> Result<RuleSet, Problems> {
     let rules = parse(file, text)?;
     if prune || !rules.vips.is_empty() {
@@ -172,7 +176,7 @@ pub fn parse_to_apply(file: &str, text: &str, prune: bool) -> Result<RuleSet, Pr
     Err(Problems::one(file, text, 0, IS_EMPTY))
 }
 
-const IS_EMPTY: &str = "the file has no [[vip]], and applying it would delete all rules of the cluster: add one (`lvs-agent export` shows those that the cluster has), or say --prune if all shall go";
+const IS_EMPTY: &str = "the file has no [[vip]], so applying it would delete the whole cluster configuration: add one (`lvs-agent export` prints the current ones), or pass --prune to delete everything";
 
 #[cfg(test)]
 mod tests;

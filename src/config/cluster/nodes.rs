@@ -1,4 +1,4 @@
-//! `[nodes]`: the policy for members that have gone.
+//! Parses and writes `[nodes]`: the removal of unreachable members.
 
 use crate::config::{
     document::{Table, text},
@@ -12,10 +12,9 @@ use std::{
     time::Duration,
 };
 
-/// At least as long as a reboot takes.
+/// The minimum leaves time for a reboot.
 const RANGE: RangeInclusive<Duration> = Duration::from_secs(60)..=Duration::from_secs(30 * 86_400);
 
-/// Reads `remove_servers_after`.
 pub(super) fn read(mut table: Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<Duration> {
     let after = table.optional("remove_servers_after", text(value::duration(RANGE)), findings);
     table.finish(findings);

@@ -6,7 +6,8 @@ use crate::config::{
     problem::ProblemCollector,
 };
 
-/// The parts of a cluster file. Each is a TOML document by itself.
+/// The parts of a cluster file, each a TOML document of its own. A parsed tree takes 20 to 500
+/// times the size of its text, so only one part is parsed at a time.
 #[derive(Default)]
 pub(super) struct Outline {
     /// One part for each `[[vip]]`, with its subtables.

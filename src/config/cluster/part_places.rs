@@ -1,4 +1,4 @@
-//! Where a cluster file says what a warning is about.
+//! Maps warnings to positions in the cluster file.
 
 use super::{Draft, outline::Outline};
 use crate::{
@@ -9,21 +9,21 @@ use crate::{
 use std::{collections::BTreeMap, net::IpAddr};
 use toml::de::DeTable;
 
-/// The places of a file's parts, as `file:line:column`.
+/// The positions of a file's items, as `file:line:column`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct PartPlaces {
     vips: BTreeMap<VipName, String>,
     addresses: BTreeMap<IpAddr, String>,
     services: BTreeMap<ServiceName, String>,
     servers: BTreeMap<(ServiceName, ServerName), String>,
-    /// Where `[ipvs]` names them: for all directors or, failing that, for one.
+    /// The global setting if there is one, otherwise a per-director one.
     sysctls: BTreeMap<String, String>,
-    /// Directors for which `[ipvs]` has settings of their own.
+    /// Directors that have an `[ipvs.node.NAME]` table.
     directors: BTreeMap<String, String>,
 }
 
 impl PartPlaces {
-    /// Finds them; none in a text that is no cluster file. `file` is its name in messages.
+    /// Empty if `text` is not a cluster file. `file` names it in messages.
     pub fn of(file: &str, text: &str) -> Self {
         let mut findings = ProblemCollector::new(file, text);
         let mut places = Self::default();
@@ -59,7 +59,7 @@ impl PartPlaces {
         places
     }
 
-    /// That of what a warning is about.
+    /// The position of the item that `warning` refers to.
     pub fn of_warning(&self, warning: &Warning) -> Option<&str> {
         let place = match warning {
             Warning::ServerIsNoMember { service, server, .. }
@@ -82,14 +82,13 @@ impl PartPlaces {
             Warning::DirectorsLackSysctl { sysctl, .. } => self.sysctls.get(sysctl),
             Warning::IpvsNamesNoDirector { node, .. } => self.directors.get(node.as_str()),
             Warning::ServicesAreRemoved { .. } => None,
-            // It is about `[ipvs.sync]`.
             Warning::DirectorsLackSyncInterface { .. } => None,
         };
         place.map(String::as_str)
     }
 }
 
-/// The keys of the table at `path`, each with the byte at which it stands.
+/// The keys of the table at `path`, with their byte offsets.
 fn keys<'d>(root: &'d DeTable<'d>, path: &[&str]) -> Vec<(&'d str, usize)> {
     let table = path.iter().try_fold(root, |table, key| table.get(*key)?.get_ref().as_table());
     table.into_iter().flatten().map(|(key, _)| (&**key.get_ref(), key.span().start)).collect()
@@ -100,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_warning_has_the_place_of_the_address_or_the_name_that_it_is_about() {
+    fn warning_points_at_its_address_or_name() {
         let text = "[[vip]]\nname = \"web\"\naddresses = [\"10.0.0.100\", \"10.0.0.101\"]\ninterface = \"eth0\"\n";
         let places = PartPlaces::of("c.toml", text);
         let vip: VipName = "web".parse().unwrap();
@@ -113,11 +112,11 @@ mod tests {
     }
 
     #[test]
-    fn a_setting_of_ipvs_has_the_place_of_its_name() {
+    fn ipvs_warning_points_at_the_key() {
         let text = "[ipvs.node.d9.sysctl]\nsloppy = 1\nconntrak = 1\n\n[ipvs.sysctl]\n  sloppy = 0\n";
         let places = PartPlaces::of("c.toml", text);
         let lacks = |sysctl: &str| Warning::DirectorsLackSysctl { sysctl: sysctl.to_owned(), near: None, nodes: Vec::new() };
-        assert_eq!(places.of_warning(&lacks("sloppy")), Some("c.toml:6:3"), "what is for all goes first");
+        assert_eq!(places.of_warning(&lacks("sloppy")), Some("c.toml:6:3"), "the global setting wins");
         assert_eq!(places.of_warning(&lacks("conntrak")), Some("c.toml:3:1"));
         let stranger = Warning::IpvsNamesNoDirector { node: "d9".parse().unwrap(), near: None };
         assert_eq!(places.of_warning(&stranger), Some("c.toml:1:12"));

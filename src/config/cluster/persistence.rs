@@ -1,4 +1,4 @@
-//! `[service.persistence]`: a client comes to the same server again. Read and written.
+//! Parses and writes `[service.persistence]`.
 
 use super::places::HOMES;
 use crate::{
@@ -15,12 +15,11 @@ use std::{
     time::Duration,
 };
 
-/// Where it is not given, as in ipvsadm(8).
+/// The default in ipvsadm(8).
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(300);
-/// As in ipvsadm(8), whose upper bound is 31 days.
+/// The range in ipvsadm(8).
 const TIMEOUTS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(31 * 24 * 3600);
 
-/// Reads the table; `None` where something in it is wrong.
 pub(super) fn read(mut table: Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<Persistence> {
     let timeout = table.optional("timeout", text(value::duration(TIMEOUTS)), findings);
     let ipv4_prefix = table.with_default("ipv4_prefix", integer(1..=32), 32, findings);
@@ -29,7 +28,7 @@ pub(super) fn read(mut table: Table<'_>, findings: &mut ProblemCollector<'_>) ->
     let is_wrong = table.has("timeout") && timeout.is_none() || table.has("engine") && engine.is_none();
     table.finish_knowing(&HOMES, findings);
     if let Some(odd) = timeout.as_ref().filter(|timeout| timeout.value.subsec_nanos() != 0) {
-        findings.add(odd.at, "`timeout`: the kernel counts whole seconds here");
+        findings.add(odd.at, "`timeout`: use whole seconds");
     }
     let timeout = timeout.map_or(DEFAULT_TIMEOUT, |timeout| timeout.value);
     let engine = engine.map(|engine| engine.value);

@@ -1,19 +1,18 @@
-//! The places of tables in a cluster file, and the range of ports.
+//! Hints for misplaced tables, and the valid port range.
 
-/// A port that something can listen on.
 pub(super) const PORTS: std::ops::RangeInclusive<i64> = 1..=65535;
 
-/// Where tables belong that stand elsewhere.
+/// Hints for tables that appear under the wrong parent.
 pub(super) const HOMES: [(&str, &str); 11] = [
-    ("check", "did you mean [service.check], below the [[service]] that it is for?"),
-    ("ipvs", "did you mean [ipvs], a table of its own?"),
-    ("persistence", "did you mean [service.persistence], below the [[service]] that it is for?"),
-    ("placement", "did you mean [placement], a table of its own?"),
-    ("route", "did you mean [[vip.route]], below the [[vip]] that it is for?"),
-    ("rule", "did you mean [[vip.rule]], below the [[vip]] that it is for?"),
-    ("server", "did you mean [[service.server]], below the [[service]] that it is for?"),
-    ("service", "did you mean [[service]], a table of its own?"),
-    ("sync", "did you mean [ipvs.sync], by which directors tell each other of connections?"),
-    ("vip", "did you mean [[vip]], a table of its own?"),
-    ("vrrp", "did you mean [vip.vrrp], below the [[vip]] that it is for?"),
+    ("check", "did you mean [service.check], below its [[service]]?"),
+    ("ipvs", "did you mean the top-level [ipvs]?"),
+    ("persistence", "did you mean [service.persistence], below its [[service]]?"),
+    ("placement", "did you mean the top-level [placement]?"),
+    ("route", "did you mean [[vip.route]], below its [[vip]]?"),
+    ("rule", "did you mean [[vip.rule]], below its [[vip]]?"),
+    ("server", "did you mean [[service.server]], below its [[service]]?"),
+    ("service", "did you mean the top-level [[service]]?"),
+    ("sync", "did you mean [ipvs.sync], for connection sync?"),
+    ("vip", "did you mean the top-level [[vip]]?"),
+    ("vrrp", "did you mean [vip.vrrp], below its [[vip]]?"),
 ];

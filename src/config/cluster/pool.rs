@@ -1,4 +1,5 @@
-//! `floor`, `inhibit`, `slow_start`, `quorum`, `path_fault_grace`, `path_fault_share` and `[service.sorry_server]`: what becomes of a service whose servers fail and come back, read and written.
+//! Parses and writes a service's pool policy: `floor`, `inhibit`, `slow_start`, `quorum`, the path
+//! fault keys and `[service.sorry_server]`.
 
 use super::{forward, places::HOMES, server};
 use crate::{
@@ -20,7 +21,8 @@ use toml::de::DeValue;
 const SLOW_STARTS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(3600);
 const GRACES: RangeInclusive<Duration> = Duration::ZERO..=Duration::from_secs(3600);
 
-/// `None` where something of it is wrong. `scheduler`: that of the service, if it could be read. `is_checked`: one of its servers has a check.
+/// Returns `None` if any key is invalid. `is_checked` is true if any server of the service has a
+/// check.
 pub(super) fn read(
     table: &mut Table<'_>,
     scheduler: Option<&Scheduler>,
@@ -44,21 +46,21 @@ pub(super) fn read(
     })
 }
 
-/// The inner one: absent where it is wrong.
+/// Returns `None` if the key is absent, and `Some(None)` if it is invalid.
 fn quorum(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<Option<PoolQuorum>> {
     let is_told = table.has("quorum");
     let weight = table.optional("quorum", integer::<u32>(1..=i64::from(u32::MAX)), findings);
     let hysteresis = table.optional("quorum_hysteresis", integer::<u32>(0..=i64::from(u32::MAX)), findings);
     let Some(weight) = weight else {
         if let Some(hysteresis) = hysteresis.filter(|_| !is_told) {
-            findings.add(hysteresis.at, "`quorum_hysteresis` is of no use without `quorum`");
+            findings.add(hysteresis.at, "`quorum_hysteresis` needs `quorum`");
         }
         return is_told.then_some(None);
     };
     let (hysteresis, at) = hysteresis.map_or((0, weight.at), |hysteresis| (hysteresis.value, hysteresis.at));
     if hysteresis >= weight.value {
         findings
-            .add(at, format!("`quorum_hysteresis`: with {hysteresis} a quorum of {} could not be lost: use less", weight.value));
+            .add(at, format!("`quorum_hysteresis`: with {hysteresis}, a quorum of {} could never be lost: use a smaller value", weight.value));
     }
     Some(Some(PoolQuorum { weight: weight.value, hysteresis }))
 }
@@ -69,7 +71,7 @@ fn path_faults(table: &mut Table<'_>, is_checked: bool, findings: &mut ProblemCo
     let share = table.optional("path_fault_share", text(fault_share), findings);
     let places = grace.iter().map(|grace| grace.at).chain(share.iter().map(|share| share.at));
     if let Some(at) = places.min().filter(|_| !is_checked) {
-        findings.add(at, "path faults are found by checks: `path_fault_grace` and `path_fault_share` need [service.check]");
+        findings.add(at, "`path_fault_grace` and `path_fault_share` need [service.check]");
     }
     let usual = PathFaults::default();
     Some(PathFaults {
@@ -80,10 +82,9 @@ fn path_faults(table: &mut Table<'_>, is_checked: bool, findings: &mut ProblemCo
 
 fn fault_share(text: &str) -> Decoded<u8> {
     let share = percent(text).filter(|share| *share > 0);
-    share.ok_or_else(|| format!("`{}` is no share of a pool: use \"1%\" to \"100%\"", clip(text)))
+    share.ok_or_else(|| format!("`{}` is not a valid percentage: use \"1%\" to \"100%\"", clip(text)))
 }
 
-/// `30%`.
 fn percent(text: &str) -> Option<u8> {
     text.strip_suffix('%').and_then(|share| share.trim_end().parse().ok()).filter(|share| *share <= 100)
 }
@@ -97,7 +98,7 @@ fn slow_start(table: &mut Table<'_>, scheduler: Option<&Scheduler>, findings: &m
         let others = Scheduler::ALL.iter().filter(|other| other.spreads_by_weight()).map(ToString::to_string);
         let others = others.collect::<Vec<_>>().join(", ");
         let why = format!(
-            "`slow_start` lowers weights for a while, and scheduler {scheduler} does not spread connections by them: use one of {others}"
+            "`slow_start` works by ramping up weights, which scheduler {scheduler} does not honour: use one of {others}"
         );
         findings.add(time.at, why);
     }
@@ -111,7 +112,7 @@ fn floor(value: &DeValue<'_>) -> Decoded<Floor> {
     text(|text| {
         percent(text)
             .map(Floor::Percent)
-            .ok_or_else(|| format!("`{}` is no part of a pool: use a number of servers, or a share like \"30%\"", clip(text)))
+            .ok_or_else(|| format!("`{}` is not valid: use a number of servers, or a percentage like \"30%\"", clip(text)))
     })(value)
 }
 
@@ -124,7 +125,7 @@ fn sorry_server(mut table: Table<'_>, findings: &mut ProblemCollector<'_>) -> Op
     let (address, forward) = (address?, forward?);
     if is_director && forward != ForwardMethod::Dr {
         let what = format!(
-            "{} is the director itself, which takes packets by forward = \"dr\" alone: leave `forward` out",
+            "{} is the director itself, which only supports forward = \"dr\": omit `forward`",
             address.value
         );
         findings.add(address.at, what);
@@ -132,7 +133,7 @@ fn sorry_server(mut table: Table<'_>, findings: &mut ProblemCollector<'_>) -> Op
     Some(RealServer::sorry(address.value, port.map(|port| port.value), forward))
 }
 
-/// Another machine's, or a loopback address: the director itself that holds the VIP.
+/// A host address, or a loopback address for the active director itself.
 fn sorry_address(text: &str) -> Decoded<IpAddr> {
     match text.parse::<IpAddr>() {
         Ok(address) if address.is_loopback() => Ok(address),

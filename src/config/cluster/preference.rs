@@ -1,4 +1,5 @@
-//! Which directors hold VIP groups: `prefer`, `only`, `preempt` and `preempt_delay` of `[[vip]]`, and `[placement]`, read and written.
+//! Parses and writes `[placement]` and the `prefer`, `only`, `preempt` and `preempt_delay` keys of
+//! `[[vip]]`.
 
 use crate::{
     config::{
@@ -14,20 +15,19 @@ use std::{
     time::Duration,
 };
 
-/// By default. One that starts again and again is not tried each time.
+/// Long enough that a director in a restart loop does not get the group each time.
 const PREEMPT_DELAY: Duration = Duration::from_secs(60);
-/// A director knows how fit it is 5 s after its start (`agent::fitness`).
+/// A director needs 5 s after starting to establish its fitness.
 const SHORTEST: Duration = Duration::from_secs(5);
 const LONGEST: Duration = Duration::from_secs(86_400);
-/// What `[vip.vrrp]` says in its own way.
+/// Keys that `[vip.vrrp]` has its own equivalents for.
 const BY_LEASE: [&str; 3] = ["prefer", "preempt", "preempt_delay"];
 
-/// Reads them of a group that is held `by_vrrp`, or by a lease.
 pub(super) fn read(table: &mut Table<'_>, by_vrrp: bool, findings: &mut ProblemCollector<'_>) -> Preference {
     if by_vrrp {
         for key in BY_LEASE {
             if let Some(at) = table.unread(key) {
-                let why = format!("`{key}` is for groups that are held by a lease: with [vip.vrrp], `priorities` decide");
+                let why = format!("`{key}` is for leased groups: with [vip.vrrp], use `priorities`");
                 findings.add(at, why);
             }
         }
@@ -39,15 +39,15 @@ pub(super) fn read(table: &mut Table<'_>, by_vrrp: bool, findings: &mut ProblemC
     let delay = table.optional("preempt_delay", text(value::duration(SHORTEST..=LONGEST)), findings);
     let preempts = preempt.as_ref().is_some_and(|preempt| preempt.value);
     if let Some(preempt) = preempt.filter(|_| preempts && !table.has("prefer")) {
-        findings.add(preempt.at, "`preempt`: without `prefer` no director is better than another: name those that are");
+        findings.add(preempt.at, "`preempt` needs `prefer`: list the preferred directors");
     }
     let is_wrong = preempt.is_none() && table.has("preempt");
     if let Some(delay) = delay.as_ref().filter(|_| !preempts && !is_wrong) {
-        findings.add(delay.at, "`preempt_delay`: the group stays where it is, unless you say `preempt = true`");
+        findings.add(delay.at, "`preempt_delay` needs `preempt = true`");
     }
     let only: BTreeSet<NodeName> = only.into_iter().map(|node| node.value).collect();
     for At { value: node, at } in prefer.iter().filter(|node| !only.is_empty() && !only.contains(&node.value)) {
-        findings.add(*at, format!("`prefer`: {node} is not in `only`, and so never holds the group"));
+        findings.add(*at, format!("`prefer`: {node} is not in `only`, so it can never hold the group"));
     }
     Preference {
         prefer: prefer.into_iter().map(|node| node.value).collect(),
@@ -56,7 +56,6 @@ pub(super) fn read(table: &mut Table<'_>, by_vrrp: bool, findings: &mut ProblemC
     }
 }
 
-/// Reads `[placement]`.
 pub(super) fn read_rebalance(mut table: Table<'_>, findings: &mut ProblemCollector<'_>) -> Rebalance {
     let after = table.optional("rebalance", text(value::duration(SHORTEST..=LONGEST)), findings);
     table.finish(findings);
@@ -71,12 +70,12 @@ pub(super) fn write_rebalance(out: &mut String, rebalance: Rebalance) -> fmt::Re
 fn directors(key: &'static str, table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Vec<At<NodeName>> {
     let Some(list) = table.list(key, text(value::node_name), findings) else { return Vec::new() };
     if list.is_empty {
-        findings.add(list.at, format!("`{key}`: name at least one director, or leave it out"));
+        findings.add(list.at, format!("`{key}`: list at least one director, or omit it"));
     }
     let mut seen = BTreeSet::new();
     for At { value: node, at } in &list.items {
         if !seen.insert(node) {
-            findings.add(*at, format!("`{key}`: {node} is there twice"));
+            findings.add(*at, format!("`{key}`: {node} is listed twice"));
         }
     }
     list.items

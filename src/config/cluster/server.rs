@@ -1,4 +1,4 @@
-//! `[[service.server]]`: a real server, read and written.
+//! Parses and writes `[[service.server]]`.
 
 use super::{
     check::{self, Asked},
@@ -20,7 +20,7 @@ use std::{
 
 const THRESHOLDS: std::ops::RangeInclusive<i64> = 0..=i32::MAX as i64;
 
-/// What could be read of it.
+/// A partly validated server.
 pub(super) struct DraftServer {
     pub(super) at: usize,
     pub(super) name: Option<At<ServerName>>,
@@ -31,12 +31,12 @@ pub(super) struct DraftServer {
     pub(super) weight: Weight,
     thresholds: Thresholds,
     pub(super) agentless: bool,
-    /// Its own ones. The inner ones: absent where they are wrong.
+    /// The server's own checks; `None` for an invalid one.
     pub(super) checks: Vec<At<Option<Check>>>,
 }
 
-/// `forward`: what its service says of all servers; `None` where that is wrong. `usual_check`: the check of its service, if that has one alone. Its own one need
-/// only say what is different.
+/// `forward` is the service's method; `None` if that is invalid. `service_check` is the service's
+/// only check, from which a server's check inherits unset keys.
 pub(super) fn read<'t>(
     mut table: Table<'t>,
     forward: Option<ForwardMethod>,
@@ -61,7 +61,7 @@ pub(super) fn read<'t>(
     if let (Some(upper), Some(lower)) = (upper, lower.as_ref())
         && lower.value > upper
     {
-        findings.add(lower.at, format!("`lower_threshold`: {} is above the upper one, which is {upper}", lower.value));
+        findings.add(lower.at, format!("`lower_threshold`: {} is above `upper_threshold` ({upper})", lower.value));
     }
     DraftServer {
         at,
@@ -77,7 +77,7 @@ pub(super) fn read<'t>(
     }
 }
 
-/// Reads `address` by `host`, and the port, which is in `port` or behind the address.
+/// Parses `address` with `host`, and the port from `port` or the address's suffix.
 pub(super) fn endpoint(
     table: &mut Table<'_>,
     host: fn(&str) -> Decoded<IpAddr>,
@@ -91,13 +91,13 @@ pub(super) fn endpoint(
     let port = table.optional("port", integer(PORTS), findings);
     let attached = address.and_then(|At { value: (_, port), at }| Some(At { value: port?, at }));
     if let Some((port, attached)) = port.zip(attached).filter(|(port, attached)| port.value != attached.value) {
-        findings.add(port.at, format!("`port`: `address` has port {} already: give only one", attached.value));
+        findings.add(port.at, format!("`port`: `address` already has port {}: give only one", attached.value));
     }
     (address.map(|At { value: (value, _), at }| At { value, at }), port.or(attached))
 }
 
 impl DraftServer {
-    /// `own_port`: that of its service, if it has one alone; a server that names it says nothing new.
+    /// `own_port` is the service's only port. A server port equal to it is dropped as redundant.
     pub(super) fn into_server(self, own_port: Option<u16>) -> Option<RealServer> {
         let checks: Option<Vec<Check>> = self.checks.into_iter().map(|check| check.value).collect();
         Some(RealServer {
@@ -114,7 +114,7 @@ impl DraftServer {
     }
 }
 
-/// `usual`: the method that the service names for all servers.
+/// `inherited` is the method written at the service level.
 pub(super) fn write(out: &mut String, server: &RealServer, usual: ForwardMethod) -> fmt::Result {
     writeln!(out, "\n  [[service.server]]")?;
     writeln!(out, "  name = {}", quoted(server.name.as_str()))?;

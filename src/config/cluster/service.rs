@@ -1,4 +1,4 @@
-//! `[[service]]`: a virtual service, read and written.
+//! Parses and writes `[[service]]`.
 
 use super::{
     check::{self, Asked},
@@ -23,7 +23,7 @@ use std::{
     net::IpAddr,
 };
 
-/// What could be read of it.
+/// A partly validated service.
 pub(super) struct DraftService {
     pub(super) at: usize,
     pub(super) name: Option<At<ServiceName>>,
@@ -32,10 +32,10 @@ pub(super) struct DraftService {
     pub(super) listener: Option<At<Listener>>,
     pub(super) scheduler: Option<Scheduler>,
     pub(super) scheduler_flags: SchedulerFlags,
-    /// The inner one: absent where it is wrong.
+    /// `Some(None)` if the table is invalid.
     pub(super) persistence: Option<Option<Persistence>>,
     pub(super) one_packet: Option<At<bool>>,
-    /// The inner ones: absent where they are wrong.
+    /// `None` for an invalid check.
     pub(super) checks: Vec<At<Option<Check>>>,
     pub(super) when_down: Option<WhenDown>,
     pub(super) servers: Vec<server::DraftServer>,
@@ -89,7 +89,7 @@ pub(super) fn read(
         }
     }
     if let Some(empty) = addresses.as_ref().filter(|list| list.is_empty) {
-        findings.add(empty.at, "`addresses`: leave it out for all addresses of the VIP group");
+        findings.add(empty.at, "`addresses`: the list is empty; omit it to use all addresses of the VIP group");
     }
     DraftService {
         at,
@@ -166,7 +166,6 @@ pub(super) fn write(out: &mut String, service: &Service) -> fmt::Result {
     service.servers.values().try_for_each(|server| server::write(out, server, usual))
 }
 
-/// The method that most servers have.
 fn usual_method(service: &Service) -> ForwardMethod {
     let mut counts = BTreeMap::<ForwardMethod, usize>::new();
     for server in service.servers.values() {

@@ -1,4 +1,4 @@
-//! What a cluster file may say, and every error with its place.
+//! Tests of valid and invalid cluster files.
 
 use super::*;
 use crate::model::{Check, CheckKind, Listener, Ports, Protocol, Scheduler, StatusRange, Weight, check::http::HttpRequest};
@@ -64,7 +64,7 @@ forward = "dr"
 "#;
 
 #[test]
-fn a_cluster_file_becomes_a_rule_set() {
+fn file_parses_to_rule_set() {
     let rules = parse("c.toml", WEB).unwrap();
     assert_eq!(rules.vips.len(), 1);
     assert_eq!(rules.vips.values().next().unwrap().addresses.len(), 2);
@@ -87,12 +87,12 @@ fn a_cluster_file_becomes_a_rule_set() {
 }
 
 #[test]
-fn an_empty_file_is_an_empty_rule_set() {
+fn empty_file_is_an_empty_rule_set() {
     assert_eq!(parse("c.toml", "").unwrap(), RuleSet::default());
 }
 
 #[test]
-fn the_default_timeout_never_exceeds_the_interval() {
+fn default_timeout_never_exceeds_the_interval() {
     let check = |lines: &str| {
         let text = format!("{}\n[service.check]\n{lines}", WEB);
         parse("c.toml", &text).unwrap().services[&"dns".parse().unwrap()].check.clone().unwrap()
@@ -103,7 +103,7 @@ fn the_default_timeout_never_exceeds_the_interval() {
 }
 
 #[test]
-fn a_check_by_script_has_arguments_and_no_keys_of_other_checks() {
+fn script_check_keys_are_validated() {
     let check = |lines: &str| {
         let text = format!("{}\n[service.check]\ntype = \"script\"\n{lines}", WEB);
         parse("c.toml", &text).map(|rules| rules.services[&"dns".parse().unwrap()].check.clone().unwrap().kind)
@@ -233,7 +233,7 @@ port = 80
 }
 
 #[test]
-fn tables_of_the_wrong_form_are_explained() {
+fn wrong_bracket_form_is_explained() {
     assert_eq!(
         problems("vip = 3\n[service]\nname = \"a\"\n"),
         [
@@ -244,7 +244,7 @@ fn tables_of_the_wrong_form_are_explained() {
 }
 
 #[test]
-fn tables_in_the_wrong_place_are_told_where_they_belong() {
+fn misplaced_tables_get_a_hint() {
     let check = "did you mean [service.check], below the [[service]] that it is for?";
     let server = "did you mean [[service.server]], below the [[service]] that it is for?";
     let below = |heading: &str| format!("{}\n{heading}\ntype = \"tcp\"\n", WEB.trim());
@@ -276,7 +276,7 @@ fn tables_in_the_wrong_place_are_told_where_they_belong() {
     assert!(problems(text).iter().any(|line| line.contains("has no key `vip`: it may have name")), "a value is no table");
 }
 
-/// The document names every key of every table that the parser knows: it lists them itself where one is none.
+/// The manual lists every key that the parser reports as valid.
 #[test]
 fn every_key_is_in_the_document() {
     let document = include_str!("../../../docs/cluster-file.md");
@@ -307,7 +307,7 @@ fn every_key_is_in_the_document() {
         let part = document.split_once(&format!("**`{title}`**")).expect(title).1;
         let rows: Vec<&str> =
             part.lines().skip(1).skip_while(|line| !line.starts_with('|')).take_while(|line| line.starts_with('|')).collect();
-        // Some are tables, of which the document tells by themselves.
+        // Subtables are documented separately.
         let is_table = |key: &&str| document.contains(&format!("[{}.{key}", title.trim_matches(['[', ']'])));
         for key in keys.into_iter().filter(|key| !is_table(key)) {
             let has = |row: &&str| row.split('|').nth(1).is_some_and(|cell| cell.contains(&format!("`{key}`")));
@@ -317,7 +317,7 @@ fn every_key_is_in_the_document() {
 }
 
 #[test]
-fn json_is_told_from_toml() {
+fn json_input_is_recognised() {
     let hint = |file: &str, text: &str| parse(file, text).unwrap_err().lines();
     let said = "this is JSON, and a cluster file is TOML: `lvs-agent export` writes one";
     for text in ["{\"vip\": [{\"name\": \"web\"}]}", "{}", "[{\"name\": \"web\"}]", "[ \"web\", 1]", "{ vip: 1 }"] {
@@ -330,7 +330,7 @@ fn json_is_told_from_toml() {
 }
 
 #[test]
-fn a_file_without_rules_is_applied_only_where_that_is_said() {
+fn empty_file_needs_prune() {
     for text in ["", "# nothing\n", "vip = []\n"] {
         let lines = parse_to_apply("c.toml", text, false).unwrap_err().lines();
         assert_eq!(lines.len(), 1);
@@ -343,7 +343,7 @@ fn a_file_without_rules_is_applied_only_where_that_is_said() {
 }
 
 #[test]
-fn syntax_errors_are_all_placed() {
+fn syntax_errors_have_positions() {
     let lines = problems("[[vip]]\nname = web\n[[service]\nport = 80\n[[service]]\nport = 1\nport = 2\n");
     for place in ["c.toml:2:8: ", "c.toml:3:", "c.toml:7:1: "] {
         assert!(lines.iter().any(|line| line.starts_with(place)), "{place} is not in {lines:?}");
@@ -356,7 +356,7 @@ fn columns_count_characters_not_bytes() {
 }
 
 #[test]
-fn a_flood_of_problems_is_cut_off() {
+fn long_problem_list_is_truncated() {
     let lines = problems(&"[[vip]]\n".repeat(200));
     assert_eq!(lines.len(), 101);
     assert_eq!(lines[100], "c.toml: … and 500 more problems");
@@ -364,7 +364,7 @@ fn a_flood_of_problems_is_cut_off() {
 
 proptest::proptest! {
     #[test]
-    fn no_text_makes_the_parser_panic(text in "(\\[\\[?[a-z.]{0,9}\\]?\\]?|name|port|=| |\n|\"|1|\\{|\\}|é|,|[a-z]){0,60}") {
+    fn parser_never_panics(text in "(\\[\\[?[a-z.]{0,9}\\]?\\]?|name|port|=| |\n|\"|1|\\{|\\}|é|,|[a-z]){0,60}") {
         let _ = parse("c.toml", &text);
     }
 }

@@ -1,4 +1,4 @@
-//! `[[vip]]`: a VIP group, read and written.
+//! Parses and writes `[[vip]]`.
 
 use super::{
     places::HOMES,
@@ -20,7 +20,7 @@ use std::{
     net::IpAddr,
 };
 
-/// What could be read of it.
+/// A partly validated VIP group.
 pub(super) struct DraftVip {
     pub(super) at: usize,
     pub(super) name: Option<At<VipName>>,
@@ -44,7 +44,7 @@ pub(super) fn read(mut table: Table<'_>, findings: &mut ProblemCollector<'_>) ->
     let vrrp = table.table("vrrp", "[vip.vrrp]", findings).map(|table| vrrp::read(table, findings));
     let at = table.at;
     if vrrp.is_some() && table.has("on_quorum_loss") {
-        findings.add(at, "`on_quorum_loss` is for groups that are held by a lease: with [vip.vrrp], no voters are asked");
+        findings.add(at, "`on_quorum_loss` is for leased groups: VRRP does not use the quorum");
     }
     let preference = preference::read(&mut table, vrrp.is_some(), findings);
     let (mut all, mut elsewhere) = (Vec::new(), BTreeMap::new());
@@ -57,7 +57,7 @@ pub(super) fn read(mut table: Table<'_>, findings: &mut ProblemCollector<'_>) ->
     }
     let routing = vip_routing::read(&mut table, &all, findings);
     table.finish_knowing(&HOMES, findings);
-    // What is said of the group's own interface is said already.
+    // Naming the group's own interface is redundant.
     elsewhere.retain(|_, on| interface.as_ref().is_none_or(|interface| interface.value != *on));
     DraftVip {
         at,
@@ -72,11 +72,11 @@ pub(super) fn read(mut table: Table<'_>, findings: &mut ProblemCollector<'_>) ->
     }
 }
 
-/// Such a group has a holder, and nothing in any kernel.
+/// A group without addresses has a holder but no kernel state.
 fn without_address(mut table: Table<'_>, name: Option<At<VipName>>, findings: &mut ProblemCollector<'_>) -> DraftVip {
     for key in ["interface", "on_quorum_loss", "vrrp", "route", "rule"] {
         if let Some(at) = table.unread(key) {
-            findings.add(at, format!("`{key}` is of no use to a group without `addresses`: leave it off, or add one"));
+            findings.add(at, format!("`{key}` has no effect on a group without addresses: remove it, or add an address"));
         }
     }
     let (at, preference) = (table.at, preference::read(&mut table, false, findings));
@@ -87,7 +87,7 @@ fn without_address(mut table: Table<'_>, name: Option<At<VipName>>, findings: &m
         addresses: Vec::new(),
         elsewhere: BTreeMap::new(),
         interface: Some(String::new()),
-        // Nobody could see whether another director has it.
+        // Without an address, fallback mode could not detect another holder.
         on_quorum_loss: OnQuorumLoss::Release,
         preference,
         vrrp: None,
@@ -96,12 +96,12 @@ fn without_address(mut table: Table<'_>, name: Option<At<VipName>>, findings: &m
 }
 
 impl DraftVip {
-    /// Whether it is to have none. Interfaces of others have names.
+    /// Only a group without addresses has an empty interface name.
     pub(super) fn has_no_address(&self) -> bool {
         self.interface.as_deref() == Some("")
     }
 
-    /// The addresses that such a virtual router advertises, apart from its link-local one.
+    /// The addresses that `instance` advertises, apart from the link-local one.
     pub(super) fn advertised(&self, instance: &VrrpInstance) -> Vec<IpAddr> {
         let all = self.addresses.iter().map(|address| address.value);
         all.filter(|address| instance.advertises(address, self.elsewhere.contains_key(address))).collect()
@@ -127,7 +127,7 @@ fn on_quorum_loss(text: &str) -> Decoded<OnQuorumLoss> {
         "fallback" => Ok(OnQuorumLoss::Fallback),
         "release" => Ok(OnQuorumLoss::Release),
         other => {
-            Err(format!("`{}` is nothing that directors do when the majority is lost: use fallback or release", clip(other)))
+            Err(format!("`{}` is not a quorum loss policy: use fallback or release", clip(other)))
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `[[vip.route]]` and `[[vip.rule]]`: routes and policy rules that move with a VIP group, read and written.
+//! Parses and writes `[[vip.route]]` and `[[vip.rule]]`.
 
 use crate::{
     config::{
@@ -13,17 +13,18 @@ use std::{
     net::{IpAddr, Ipv6Addr},
 };
 
-/// Most routes, and most rules, of a group: each is asked of the kernel whenever its addresses are refreshed.
+/// Maximum routes, and maximum rules, per group. Each costs a kernel request whenever the addresses
+/// are refreshed.
 const MAX_EACH: usize = 64;
-/// Behind the rules for the answers of real servers (`ip rule`).
+/// Sorts after the rules for NAT return traffic on real servers.
 const PRIORITY: u32 = 7401;
-/// That of the main table.
+/// The priority of the main table's rule.
 const LAST_PRIORITY: i64 = 32_766;
 
-/// What could be read of both.
+/// Partly validated routes and rules.
 #[derive(Default)]
 pub(super) struct DraftRouting {
-    /// Each at its `to`.
+    /// Positioned at their `to` key.
     pub(super) routes: Vec<At<VipRoute>>,
     rules: Vec<VipRule>,
 }
@@ -34,12 +35,12 @@ impl DraftRouting {
     }
 }
 
-/// Reads both of a group that has these addresses.
+/// `addresses` are those of the group.
 pub(super) fn read(table: &mut Table<'_>, addresses: &[At<IpAddr>], findings: &mut ProblemCollector<'_>) -> DraftRouting {
     let (routes, rules) = (table.tables("route", "[[vip.route]]", findings), table.tables("rule", "[[vip.rule]]", findings));
     for (tables, title) in [(&routes, "[[vip.route]]"), (&rules, "[[vip.rule]]")] {
         if let Some(table) = tables.get(MAX_EACH) {
-            findings.add(table.at, format!("{title}: at most {MAX_EACH} of a VIP group"));
+            findings.add(table.at, format!("{title}: at most {MAX_EACH} per VIP group"));
         }
     }
     let addresses: Vec<IpAddr> = addresses.iter().map(|address| address.value).collect();
@@ -59,13 +60,13 @@ fn route(mut table: Table<'_>, addresses: &[IpAddr], findings: &mut ProblemColle
     let to = to?;
     let is_alike = |address: &IpAddr| address.is_ipv4() == to.value.address.is_ipv4();
     if let Some(via) = via.as_ref().filter(|via| !is_alike(&via.value)) {
-        findings.add(via.at, format!("{} is no next hop to {}: both are of IPv4, or both of IPv6", via.value, to.value));
+        findings.add(via.at, format!("{} cannot be a next hop for {}: the address families differ", via.value, to.value));
     }
     let source = match source {
         Some(source) if !addresses.contains(&source.value) || !is_alike(&source.value) => {
             findings.add(
                 source.at,
-                format!("`source`: {} is no address of the group from which {} is reached", source.value, to.value),
+                format!("`source`: {} must be an address of the group in the same family as {}", source.value, to.value),
             );
             return None;
         }
@@ -73,7 +74,7 @@ fn route(mut table: Table<'_>, addresses: &[IpAddr], findings: &mut ProblemColle
         None => addresses.iter().copied().find(is_alike),
     };
     let Some(source) = source else {
-        findings.add(to.at, format!("a route ends with an address of its group, and this one has none for {}", to.value));
+        findings.add(to.at, format!("a route needs a source address from its group, but the group has none in the family of {}", to.value));
         return None;
     };
     let value = VipRoute {
@@ -86,7 +87,7 @@ fn route(mut table: Table<'_>, addresses: &[IpAddr], findings: &mut ProblemColle
     Some(At { value, at: to.at })
 }
 
-/// Routers of IPv6 are mostly known by their link-local address.
+/// IPv6 routers are usually addressed by their link-local address.
 fn next_hop(text: &str) -> Decoded<IpAddr> {
     match text.parse::<Ipv6Addr>() {
         Ok(address) if address.is_unicast_link_local() => Ok(address.into()),
@@ -102,7 +103,7 @@ fn rule(mut table: Table<'_>, addresses: &[IpAddr], findings: &mut ProblemCollec
     if let Some(to) = &to
         && !addresses.iter().any(|address| address.is_ipv4() == to.value.address.is_ipv4())
     {
-        findings.add(to.at, format!("a rule is for packets from its group's addresses, and none of them speaks to {}", to.value));
+        findings.add(to.at, format!("a rule matches packets from its group's addresses, but the group has none in the family of {}", to.value));
     }
     Some(VipRule { to: to.map(|to| to.value), table: number?.value, priority: priority? })
 }

@@ -1,4 +1,4 @@
-//! `[vip.vrrp]`: a VIP group whose holder is found by VRRP, read and written.
+//! Parses and writes `[vip.vrrp]`.
 
 use super::vrrp_hmac;
 use crate::{
@@ -17,19 +17,19 @@ use std::{
     time::Duration,
 };
 
-/// RFC 9568 §6.1.
+/// The default in RFC 9568 §6.1.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// keepalived uses no more of a password.
+/// keepalived truncates passwords to this length.
 const MAX_PASSWORD: usize = 8;
 
-/// What could be read of it; `None`: something is wrong.
+/// `None` if the table is invalid.
 pub(super) type DraftVrrp = At<Option<VrrpInstance>>;
 
 pub(super) fn read(mut table: Table<'_>, findings: &mut ProblemCollector<'_>) -> DraftVrrp {
     let at = table.at;
     let vrid = table.required("vrid", integer(1..=255), findings);
     let protocol = protocol(&mut table, findings);
-    // Where the version is wrong, what is right for any of them is not said to be wrong.
+    // If the version is invalid, accept any interval that some version allows.
     let lasts = |text: &str| interval(text, protocol.as_ref());
     let interval = table.with_default("interval", text(lasts), INTERVAL, findings);
     let priorities = table.table("priorities", "[vip.vrrp.priorities]", findings);
@@ -45,7 +45,7 @@ pub(super) fn read(mut table: Table<'_>, findings: &mut ProblemCollector<'_>) ->
     let virtual_mac = table.with_default("virtual_mac", boolean, false, findings);
     let hmac = table.table("auth_hmac", "[vip.vrrp.auth_hmac]", findings);
     if let (Some(table), Some(VrrpProtocol::V2 { password: Some(_) })) = (&hmac, &protocol) {
-        findings.add(table.at, "[vip.vrrp.auth_hmac] takes the place of `password`: leave one of them off");
+        findings.add(table.at, "[vip.vrrp.auth_hmac] replaces `password`: remove one of them");
     }
     let hmac = hmac.map(|table| vrrp_hmac::read(table, interval.unwrap_or(INTERVAL), findings));
     table.finish(findings);
@@ -69,29 +69,28 @@ pub(super) fn read(mut table: Table<'_>, findings: &mut ProblemCollector<'_>) ->
     At { value: instance(), at }
 }
 
-/// The version, and what is particular to it.
 fn protocol(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<VrrpProtocol> {
     let version: Option<u8> = table.with_default("version", integer(2..=3), 3, findings);
     let password = table.optional("password", text(password), findings);
     let checksum = table.optional("checksum", text(checksum), findings);
     match (version?, password, checksum) {
         (2, _, Some(checksum)) => {
-            findings.add(checksum.at, "`checksum`: it is for version 3: version 2 has but one form");
+            findings.add(checksum.at, "`checksum` is only for version 3");
             None
         }
         (2, password, None) => Some(VrrpProtocol::V2 { password: password.map(|password| password.value) }),
         (_, Some(password), _) => {
-            findings.add(password.at, "`password`: version 3 of VRRP has none: leave it off, or say `version = 2`");
+            findings.add(password.at, "`password`: VRRP version 3 has no passwords: remove it, or set `version = 2`");
             None
         }
         (_, None, checksum) => Some(VrrpProtocol::V3 { checksum: checksum.map(|checksum| checksum.value).unwrap_or_default() }),
     }
 }
 
-/// The settings of any virtual router of this version, to check a value by.
+/// Placeholder settings for this version, used to validate a single value.
 fn any_router(protocol: Option<&VrrpProtocol>) -> RouterSettings {
     let protocol = protocol.map_or(version(&VrrpProtocol::V3 { checksum: VrrpChecksum::default() }), version);
-    RouterSettings::new(protocol, 1, vec![Ipv4Addr::LOCALHOST.into()]).expect("an id and an IPv4 address are all it needs")
+    RouterSettings::new(protocol, 1, vec![Ipv4Addr::LOCALHOST.into()]).expect("an ID and an IPv4 address suffice")
 }
 
 fn interval(text: &str, protocol: Option<&VrrpProtocol>) -> Decoded<Duration> {
@@ -105,7 +104,7 @@ fn preempt_delay(text: &str) -> Decoded<Duration> {
     any_router(None).with_preempt_delay(delay).map(|_| delay).map_err(|why| why.to_string())
 }
 
-/// Routers on one network may name each other by their link-local addresses, too.
+/// Peers may also be given by their link-local address.
 fn peer(text: &str) -> Decoded<IpAddr> {
     link_local(text).map(IpAddr::V6).or_else(|_| value::host_address(text))
 }
@@ -113,7 +112,7 @@ fn peer(text: &str) -> Decoded<IpAddr> {
 fn password(text: &str) -> Decoded<String> {
     let is_one = !text.is_empty() && text.len() <= MAX_PASSWORD && text.chars().all(|letter| letter.is_ascii_graphic());
     is_one.then(|| text.to_owned()).ok_or_else(|| {
-        format!("this is no password of VRRP: use 1 to {MAX_PASSWORD} letters, digits and signs (keepalived cuts longer ones off there)")
+        format!("invalid VRRP password: use 1 to {MAX_PASSWORD} printable ASCII characters (keepalived truncates longer ones)")
     })
 }
 
@@ -121,13 +120,13 @@ fn checksum(text: &str) -> Decoded<VrrpChecksum> {
     match text {
         "pseudo-header" => Ok(VrrpChecksum::PseudoHeader),
         "message-only" => Ok(VrrpChecksum::MessageOnly),
-        other => Err(format!("`{}` is nothing that a checksum covers: use pseudo-header or message-only", clip(other))),
+        other => Err(format!("`{}` is not a checksum type: use pseudo-header or message-only", clip(other))),
     }
 }
 
 fn link_local(text: &str) -> Decoded<Ipv6Addr> {
     let address = text.parse().ok().filter(Ipv6Addr::is_unicast_link_local);
-    address.ok_or_else(|| format!("`{}` is no link-local address like fe80::51", clip(text)))
+    address.ok_or_else(|| format!("`{}` is not a link-local address like fe80::51", clip(text)))
 }
 
 pub(super) fn write(out: &mut String, instance: &VrrpInstance) -> fmt::Result {

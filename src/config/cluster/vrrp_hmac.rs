@@ -1,4 +1,4 @@
-//! `[vip.vrrp.auth_hmac]`: the keys that sign VRRP advertisements, read and written. No message shows a key.
+//! Parses and writes `[vip.vrrp.auth_hmac]`. Error messages never show a key.
 
 use crate::{
     config::{
@@ -14,19 +14,20 @@ use std::{
     time::Duration,
 };
 
-/// What stands for a key in an export for somebody who may only look.
+/// Placeholder for a key in a read-only export.
 const HIDDEN: &str = "hidden";
-/// The longest time window of keepalived, in seconds.
+/// keepalived's maximum time window, in seconds.
 const LONGEST_WINDOW: u64 = 300;
 
-/// `None`: something is wrong. `interval`: of the advertisements, by which keepalived has its default for the time window.
+/// Returns `None` if the table is invalid. The advertisement `interval` determines the default time
+/// window.
 pub(super) fn read(mut table: Table<'_>, interval: Duration, findings: &mut ProblemCollector<'_>) -> Option<VrrpHmac> {
     let (at, before) = (table.at, findings.count());
     let keys = table.table("keys", "[vip.vrrp.auth_hmac.keys]", findings);
     let keys = keys.map(|table| table.each(id, text(key), findings)).unwrap_or_default();
     if keys.is_empty() && findings.count() == before {
         findings
-            .add(at, "[vip.vrrp.auth_hmac] needs `keys`, like { 1 = \"hex:…\" }: `openssl rand -hex 32` makes the digits of one");
+            .add(at, "[vip.vrrp.auth_hmac] needs `keys`, like { 1 = \"hex:…\" }: generate the digits with `openssl rand -hex 32`");
     }
     let are_known = findings.count() == before;
     let active_key = table.optional("active_key", integer::<u8>(1..=255), findings);
@@ -36,7 +37,7 @@ pub(super) fn read(mut table: Table<'_>, interval: Duration, findings: &mut Prob
             findings.add(active.at, format!("`active_key`: `keys` has no key {}", active.value));
         }
         None if are_known && only.is_none() && !table.has("active_key") => {
-            findings.add(at, "[vip.vrrp.auth_hmac] needs `active_key`: the id of the key by which directors sign");
+            findings.add(at, "[vip.vrrp.auth_hmac] needs `active_key`: the id of the signing key");
         }
         Some(_) | None => {}
     }
@@ -44,7 +45,7 @@ pub(super) fn read(mut table: Table<'_>, interval: Duration, findings: &mut Prob
     let by_time = table.with_default("anti_replay", text(anti_replay), true, findings);
     let time_window = table.optional("time_window", text(time_window), findings);
     if let (Some(false), Some(window)) = (by_time, &time_window) {
-        findings.add(window.at, "`time_window`: with `anti_replay = \"monotonic\"` clocks do not count: leave one of them off");
+        findings.add(window.at, "`time_window` has no effect with `anti_replay = \"monotonic\"`: remove one of them");
     }
     table.finish(findings);
     let time_window = time_window.map_or_else(|| default_window(interval), |window| window.value);
@@ -56,34 +57,34 @@ pub(super) fn read(mut table: Table<'_>, interval: Duration, findings: &mut Prob
     })
 }
 
-/// Three intervals, as keepalived has it, and at least 5 s.
+/// Three intervals and at least 5 s, as in keepalived.
 fn default_window(interval: Duration) -> Duration {
     Duration::from_secs((interval * 3).as_secs().clamp(5, LONGEST_WINDOW))
 }
 
 fn id(text: &str) -> Decoded<u8> {
     let id = text.parse().ok().filter(|id: &u8| *id > 0 && id.to_string() == text);
-    id.ok_or_else(|| format!("`{}` is no id of a key: use 1 to 255", clip(text)))
+    id.ok_or_else(|| format!("`{}` is not a key id: use 1 to 255", clip(text)))
 }
 
 /// As in keepalived.conf(5): hexadecimal digits after `hex:`, otherwise the text itself.
 fn key(text: &str) -> Decoded<VrrpKey> {
     let bytes = match text.strip_prefix("hex:") {
         Some(digits) => {
-            HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).map_err(|_| "after `hex:` come pairs of hexadecimal digits")?
+            HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).map_err(|_| "`hex:` must be followed by pairs of hex digits")?
         }
         None if text == HIDDEN => {
-            return Err("this file was exported for somebody who may only look, without the key: put the key here".to_owned());
+            return Err("this is a placeholder from a read-only export: put the real key here".to_owned());
         }
         None if text.starts_with("file:") => {
-            return Err("the cluster file has the key itself: put here what is in the file".to_owned());
+            return Err("`file:` is not supported: put the key itself here".to_owned());
         }
         None => text.as_bytes().to_vec(),
     };
     let (length, limits) = (bytes.len(), VrrpKey::BYTES);
     VrrpKey::new(bytes).ok_or_else(|| {
         format!(
-            "the key has {length} bytes: use {} to {}; `openssl rand -hex 32` makes the digits for \"hex:…\"",
+            "the key has {length} bytes: use {} to {}; `openssl rand -hex 32` generates digits for \"hex:…\"",
             limits.start(),
             limits.end()
         )
@@ -93,15 +94,15 @@ fn key(text: &str) -> Decoded<VrrpKey> {
 fn mode(text: &str) -> Decoded<VrrpHmacMode> {
     let all = [VrrpHmacMode::ReceiveOnly, VrrpHmacMode::Permissive, VrrpHmacMode::Enforce];
     let found = all.into_iter().find(|mode| mode.to_string() == text);
-    found.ok_or_else(|| format!("`{}` is no mode: use receive-only, permissive or enforce", clip(text)))
+    found.ok_or_else(|| format!("`{}` is not a mode: use receive-only, permissive or enforce", clip(text)))
 }
 
-/// Whether clocks count.
+/// Returns true for time-based replay protection.
 fn anti_replay(text: &str) -> Decoded<bool> {
     match text {
         "time" => Ok(true),
         "monotonic" => Ok(false),
-        other => Err(format!("`{}` is nothing that tells old advertisements from new ones: use time or monotonic", clip(other))),
+        other => Err(format!("`{}` is not an anti-replay method: use time or monotonic", clip(other))),
     }
 }
 
@@ -109,7 +110,7 @@ fn time_window(text: &str) -> Decoded<Duration> {
     let DurationText(window) = clip(text).parse()?;
     let fits = (1..=LONGEST_WINDOW).contains(&window.as_secs()) && window.subsec_nanos() == 0;
     fits.then_some(window)
-        .ok_or_else(|| format!("{} is no time window: use whole seconds from 1s to {LONGEST_WINDOW}s", clip(text)))
+        .ok_or_else(|| format!("{} is not a valid time window: use whole seconds from 1s to {LONGEST_WINDOW}s", clip(text)))
 }
 
 pub(super) fn write(out: &mut String, hmac: &VrrpHmac, interval: Duration) -> fmt::Result {

@@ -1,16 +1,17 @@
-//! Decodes single TOML values, in every spelling that has only one meaning.
+//! Decodes single TOML values, accepting every unambiguous spelling.
 
 use crate::base::text::characters::Suspect;
 use std::ops::RangeInclusive;
 use toml::{Spanned, de::DeValue};
 
-/// Turns a TOML value into a domain value, or says why it cannot.
+/// A decoded value, or an error message.
 pub(in crate::config) type Decoded<T> = Result<T, String>;
 
-/// Decodes a text by `read`. A number counts as its digits.
+/// Decodes a string with `read`. Numbers are passed as their digits.
 ///
-/// A text that `read` refuses is tried again without the spaces around it, and a single word also
-/// in lower case. A text that `read` accepts is never changed, so free text keeps its case.
+/// If `read` rejects the string, it is retried trimmed, and a single word also in lower case. An
+/// accepted string is never changed, so free text keeps its case and a valid file never changes its
+/// meaning.
 pub(in crate::config) fn text<T>(read: impl Fn(&str) -> Decoded<T>) -> impl Fn(&DeValue<'_>) -> Decoded<T> {
     move |value| match value {
         DeValue::String(text) => read(text).or_else(|why| {
@@ -21,7 +22,7 @@ pub(in crate::config) fn text<T>(read: impl Fn(&str) -> Decoded<T>) -> impl Fn(&
         }),
         DeValue::Integer(number) => read(&number.to_string()),
         DeValue::Float(number) => read(number.as_str()),
-        other => Err(expected("a text in quotes", other)),
+        other => Err(expected("a string", other)),
     }
 }
 
@@ -30,15 +31,15 @@ fn is_word(text: &str) -> bool {
     text.starts_with(|c: char| c.is_ascii_alphabetic()) && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '-' || c == '_')
 }
 
-/// Adds the cause to a message if the refused text has an invisible or look-alike character.
+/// Appends a hint if the rejected text contains an invisible or look-alike character.
 pub(in crate::config) fn with_suspect(why: String, text: &str) -> String {
     match Suspect::find(text) {
-        Some((_, suspect)) => format!("{why}; it has {suspect}"),
+        Some((_, suspect)) => format!("{why}; it contains {suspect}"),
         None => why,
     }
 }
 
-/// Decodes a text by the type's own `FromStr`.
+/// Decodes a string with the type's `FromStr`.
 pub(in crate::config) fn parsed<T: std::str::FromStr<Err: std::fmt::Display>>(value: &DeValue<'_>) -> Decoded<T> {
     text(|text| text.parse().map_err(|why: T::Err| why.to_string()))(value)
 }
@@ -57,12 +58,12 @@ pub(in crate::config) fn boolean(value: &DeValue<'_>) -> Decoded<bool> {
     }
 }
 
-/// Decodes a whole number within `range`, with or without quotes.
+/// Decodes an integer within `range`, quoted or not.
 pub(in crate::config) fn integer<T: TryFrom<i64>>(range: RangeInclusive<i64>) -> impl Fn(&DeValue<'_>) -> Decoded<T> {
     move |value| {
         let number = match value {
             DeValue::Integer(number) => number.clone(),
-            // TOML's grammar refuses a leading zero, which some tools take for octal.
+            // TOML's grammar rejects a leading zero, which some tools read as octal.
             DeValue::String(text) if text.len() <= MAX_QUOTED_CHARS => {
                 match DeValue::parse(text.trim_matches(' ')).map(Spanned::into_inner) {
                     Ok(DeValue::Integer(number)) => number,
@@ -79,10 +80,10 @@ pub(in crate::config) fn integer<T: TryFrom<i64>>(range: RangeInclusive<i64>) ->
     }
 }
 
-/// The most characters of a user's text that a message quotes.
+/// Maximum characters of user input quoted in a message.
 const MAX_QUOTED_CHARS: usize = 80;
 
-/// Shortens a user's text for a message.
+/// Truncates user input for a message.
 pub(in crate::config) fn clip(text: &str) -> String {
     match text.char_indices().nth(MAX_QUOTED_CHARS) {
         Some((at, _)) => format!("{}…", &text[..at]),
@@ -90,9 +91,9 @@ pub(in crate::config) fn clip(text: &str) -> String {
     }
 }
 
-/// The word that is most like `word`, if one is like it at all. Case does not count.
+/// The most similar known word, ignoring case, if any is close enough.
 pub fn closest<'w>(word: &str, known: impl Iterator<Item = &'w str>) -> Option<&'w str> {
-    // The distance takes memory in proportion to the product of the lengths.
+    // The edit distance needs memory proportional to the product of the lengths.
     let word = clip(word).to_ascii_lowercase();
     known
         .map(|candidate| (strsim::damerau_levenshtein(&word, &candidate.to_ascii_lowercase()), candidate))
@@ -103,10 +104,10 @@ pub fn closest<'w>(word: &str, known: impl Iterator<Item = &'w str>) -> Option<&
 
 pub(super) fn expected(what: &str, found: &DeValue<'_>) -> String {
     let kind = match found {
-        DeValue::String(_) => "a text in quotes",
+        DeValue::String(_) => "a string",
         DeValue::Integer(_) => "a number",
-        DeValue::Float(_) => "a number with a fraction",
-        DeValue::Boolean(_) => "true or false",
+        DeValue::Float(_) => "a floating-point number",
+        DeValue::Boolean(_) => "a boolean",
         DeValue::Datetime(_) => "a date",
         DeValue::Array(_) => "a list",
         DeValue::Table(_) => "a table",

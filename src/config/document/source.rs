@@ -6,12 +6,12 @@ use std::{borrow::Cow, ops::Range};
 use toml::de::DeTable;
 use toml_parser::{Source, lexer::TokenKind};
 
-/// The largest weight of a part. The parser needs roughly 64 bytes for each unit.
+/// Maximum weight of a part. The parser needs roughly 64 bytes per unit.
 const MAX_WEIGHT: usize = 6_000_000;
 /// The parser keeps every syntax error of a part, so heavier parts report only their first.
 const MAX_WEIGHT_FOR_ALL_ERRORS: usize = 100_000;
-/// Our deepest value is nested 9 times. Dropping a parsed tree recurses, and the parser's own limit
-/// applies to brackets and dotted keys separately, so it does not protect the stack.
+/// The deepest valid value is nested 9 levels. Dropping a parsed tree recurses, and the parser's
+/// own limit counts brackets and dotted keys separately, so it does not protect the stack.
 const MAX_NESTING: usize = 12;
 
 /// A header with the keys below it, or the keys before the first header.
@@ -123,8 +123,7 @@ impl Part {
     }
 }
 
-const TOO_LARGE: &str = "the table that begins here is over the limit of 6 million tokens, with 20 for each table in it: \
-     shorten it, or write its entries as [[service]] and [[service.server]] tables";
+const TOO_LARGE: &str = "the table that starts here is over the limit of 6 million tokens (each nested table counts as 20): shorten it, or write its entries as [[service]] and [[service.server]] tables";
 
 /// Parses the parts of one file and keeps their syntax errors.
 pub(in crate::config) struct Parser<'s> {

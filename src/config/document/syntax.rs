@@ -1,4 +1,4 @@
-//! Replaces the TOML parser's errors by their likely causes, one message for each.
+//! Replaces TOML syntax errors with their likely causes, one message per cause.
 
 use super::decode::clip;
 use crate::{
@@ -46,7 +46,7 @@ impl<'s> SyntaxErrors<'s> {
         }
     }
 
-    /// Fails if there are errors. `wanted` is the kind of file that the text should be.
+    /// Fails if there are errors. `wanted` is the expected kind of file.
     pub(in crate::config) fn check(self, file: &str, wanted: Format) -> Result<(), Problems> {
         let mut findings = ProblemCollector::new(file, self.text);
         if !self.lines.is_empty() {
@@ -80,17 +80,17 @@ fn line_around(text: &str, at: usize) -> Range<usize> {
     text[..at].rfind('\n').map_or(0, |end| end + 1)..text[at..].find('\n').map_or(text.len(), |end| at + end)
 }
 
-/// Finds out whether a text that could not be read is a file of another kind, and where that shows.
+/// Detects that an unparsable text is in another format, and returns the position and a message.
 pub(in crate::config) fn other_format(file: &str, text: &str, wanted: Format) -> Option<(usize, String)> {
     let is_called_json = Path::new(file).extension().is_some_and(|ending| ending.eq_ignore_ascii_case("json"));
     let (at, found) = Format::guess(text).or(is_called_json.then_some((0, Format::Json)))?;
     let remedy = match found {
         _ if found == wanted => return None,
-        Format::ClusterFile => "give it to `lvs-agent apply`",
-        Format::AgentFile => "name it with --config",
+        Format::ClusterFile => "pass it to `lvs-agent apply`",
+        Format::AgentFile => "pass it with --config",
         _ if wanted == Format::AgentFile => "`lvs-agent configure` writes one",
         Format::IpvsListing | Format::IpvsRules | Format::Script => {
-            "`lvs-agent ipvs restore FILE` makes one from ipvsadm's rules"
+            "`lvs-agent ipvs restore FILE` creates one from ipvsadm's rules"
         }
         Format::Keepalived | Format::Ldirectord | Format::Heartbeat => {
             "`ipvsadm -Sn | lvs-agent ipvs restore -` on the active director writes one"
@@ -103,7 +103,7 @@ pub(in crate::config) fn other_format(file: &str, text: &str, wanted: Format) ->
     })
 }
 
-/// Finds something that came into a line by copying it, and its offset.
+/// Finds a copy-and-paste artefact in a line, with its offset.
 fn paste_fault(line: &str) -> Option<(usize, String)> {
     if prompt::strip(line).is_some() {
         return Some((0, "this line is a shell prompt, copied from a terminal: remove it".to_owned()));
@@ -136,7 +136,7 @@ fn paste_fault(line: &str) -> Option<(usize, String)> {
 fn typing_fault(line: &str) -> Option<String> {
     let line = line.trim();
     if line.starts_with([';', '!']) || line.starts_with("//") {
-        return Some("a comment begins with `#`".to_owned());
+        return Some("comments start with `#`".to_owned());
     }
     let (key, rest) = line.split_at(line.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(line.len()));
     if !key.starts_with(char::is_alphabetic) {
@@ -157,10 +157,11 @@ fn typing_fault(line: &str) -> Option<String> {
     Some(format!("`{key}`: put {what} in quotes"))
 }
 
-/// Decodes the bytes of a TOML file. `file` is its name in messages.
+/// Decodes the bytes of a TOML file. `file` names it in messages.
 ///
 /// # Errors
-/// Bytes in a legacy encoding are outside of a comment, where their meaning would be a guess.
+/// Bytes in a legacy encoding appear outside a comment. Guessing the encoding could silently change
+/// the text that a check expects.
 pub fn decode_file(file: &str, bytes: Vec<u8>, wanted: Format) -> Result<String, Problems> {
     let Text { content, is_lossy } = decode(bytes);
     let Some(at) = is_lossy.then(|| first_undecoded(&content)).flatten() else { return Ok(content) };

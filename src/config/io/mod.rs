@@ -1,4 +1,4 @@
-//! Reads configuration files from disk, and finds the node's name where they set none.
+//! Loads configuration files from disk, and finds the node's default name.
 
 use super::{
     agent::{AgentConfig, DEFAULT_FILE},
@@ -13,41 +13,33 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// An `agent.toml` beyond this is none.
 const MAX_AGENT_FILE_BYTES: u64 = 1 << 20;
 /// The file in the data directory that holds a member's identity, including its name.
 const IDENTITY_FILE: &str = "identity.json";
 
-/// Why a file did not become a configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
-    /// There is no such file.
-    #[error("{} is not there, so this node does not know what it is: run `{}`, or write it (roles, address)", path.display(), configure(path))]
+    #[error("{} does not exist: run `{}`, or create it with `roles` and `address`", path.display(), configure(path))]
     Missing {
-        /// The file.
         path: PathBuf,
     },
-    /// It sets neither `roles` nor `address`, as the package's template does, and nothing else is wrong with it.
-    #[error("{} does not say yet what this node is: run `{}`, or edit it (roles, address)", path.display(), configure(path))]
+    /// The file sets neither `roles` nor `address`, like the package's template, and is otherwise
+    /// valid.
+    #[error("{} is not configured yet: run `{}`, or set `roles` and `address` in it", path.display(), configure(path))]
     SaysNothing {
-        /// The file.
         path: PathBuf,
     },
-    /// It could not be read.
     #[error("cannot read {}", path.display())]
     Read {
-        /// The file.
         path: PathBuf,
-        /// Why.
         #[source]
         source: io::Error,
     },
-    /// It was read and is wrong.
     #[error(transparent)]
     Invalid(#[from] Problems),
 }
 
-/// The command line that writes the file.
+/// The command that writes the file at `path`.
 fn configure(path: &Path) -> String {
     let config = if path == Path::new(DEFAULT_FILE) { String::new() } else { format!("--config {} ", path.display()) };
     format!("lvs-agent {config}configure --roles director")
@@ -56,7 +48,7 @@ fn configure(path: &Path) -> String {
 /// Loads this node's `agent.toml`.
 ///
 /// # Errors
-/// When it cannot be read, or with everything that is wrong in it.
+/// The file is unreadable or invalid.
 pub fn load_agent(path: &Path) -> Result<AgentConfig, LoadError> {
     parse_agent(path, &decode_file(&path.display().to_string(), read_agent(path)?, Format::AgentFile)?)
 }
@@ -64,7 +56,7 @@ pub fn load_agent(path: &Path) -> Result<AgentConfig, LoadError> {
 /// Reads the bytes of an `agent.toml`.
 ///
 /// # Errors
-/// When it is not there or cannot be read.
+/// The file is missing or unreadable.
 pub fn read_agent(path: &Path) -> Result<Vec<u8>, LoadError> {
     File::open(path).and_then(|file| read_bytes(file, MAX_AGENT_FILE_BYTES)).map_err(|source| match source.kind() {
         io::ErrorKind::NotFound => LoadError::Missing { path: path.to_owned() },
@@ -72,16 +64,16 @@ pub fn read_agent(path: &Path) -> Result<Vec<u8>, LoadError> {
     })
 }
 
-/// What the text means as the `agent.toml` at `path` of this machine.
+/// Parses `text` as this machine's `agent.toml` at `path`.
 ///
 /// # Errors
-/// With everything that is wrong in it.
+/// All problems in the file.
 pub fn parse_agent(path: &Path, text: &str) -> Result<AgentConfig, LoadError> {
     let host = rustix::system::uname();
     let hostname = host.nodename().to_string_lossy();
     AgentConfig::parse_on_node(&path.display().to_string(), text, &hostname, &member_name).map_err(|problems| {
         let sets_neither = agent_file::keys(text).is_some_and(|keys| !keys.contains("roles") && !keys.contains("address"));
-        // One problem for each of the two keys; with others the file has to be looked at.
+        // Exactly the two missing keys. Any further problem must be shown.
         if sets_neither && problems.list.len() == 2 {
             return LoadError::SaysNothing { path: path.to_owned() };
         }
@@ -102,23 +94,23 @@ fn member_name(data_dir: &Path) -> Option<NodeName> {
     serde_json::from_str(&text).ok().map(|identity: Identity| identity.name)
 }
 
-/// Reads `from` to its end as UTF-8, at most `max_bytes`.
+/// Reads up to `max_bytes` of UTF-8 text.
 ///
 /// # Errors
-/// When it cannot be read, is longer, or is not UTF-8.
+/// The input is unreadable, too long or not UTF-8.
 pub fn read_text(from: impl Read, max_bytes: u64) -> io::Result<String> {
-    String::from_utf8(read_bytes(from, max_bytes)?).map_err(|_| io::Error::other("it is not a text in UTF-8"))
+    String::from_utf8(read_bytes(from, max_bytes)?).map_err(|_| io::Error::other("not valid UTF-8"))
 }
 
-/// Reads `from` to its end, at most `max_bytes`.
+/// Reads up to `max_bytes`.
 ///
 /// # Errors
-/// When it cannot be read or is longer.
+/// The input is unreadable or too long.
 pub fn read_bytes(from: impl Read, max_bytes: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     from.take(max_bytes + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > max_bytes {
-        return Err(io::Error::other(format!("it is longer than {max_bytes} bytes")));
+        return Err(io::Error::other(format!("longer than {max_bytes} bytes")));
     }
     Ok(bytes)
 }

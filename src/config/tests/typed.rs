@@ -1,4 +1,4 @@
-//! Files as people type, paste and save them: each is read correctly, or gets one clear message.
+//! Hand-typed, pasted and re-encoded files either parse correctly or get one clear message.
 
 use super::*;
 use crate::{base::text::Format, config::decode_file, rules::RuleSet};
@@ -66,7 +66,7 @@ fn load(kind: Kind, bytes: impl Into<Vec<u8>>) -> Result<Meaning, Problems> {
     })
 }
 
-/// The sample that has `from`, and that sample with `to` in its place.
+/// Returns the sample that contains `from`, and a copy with it replaced by `to`.
 fn edited(from: &str, to: &str) -> (Kind, &'static str, String) {
     let (kind, sample) = if CLUSTER.contains(from) { (Kind::Cluster, CLUSTER) } else { (Kind::Agent, AGENT) };
     assert!(sample.contains(from), "no sample has {from}");
@@ -227,7 +227,7 @@ fn examples_survive_encodings_and_line_ends() {
     }
 }
 
-/// Each value is put in capitals in turn. It either means the same, or it is text that keeps its case.
+/// Upper-cases each value in turn. It must mean the same, or be free text that keeps its case.
 #[test]
 fn examples_survive_capitals() {
     const KEYWORDS: [&str; 10] =

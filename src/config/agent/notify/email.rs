@@ -1,4 +1,4 @@
-//! Reads the keys of a `[[notify]]` table with `smtp`.
+//! Parses a `[[notify]]` table with `smtp`.
 
 use crate::{
     config::{

@@ -56,7 +56,7 @@ fn routing_keys_tell_pagerduty_receivers_apart() {
     assert_ne!(key(&targets[0], "d1"), key(&targets[1], "d1"));
     assert!(matches!(&targets[1].receiver, EventReceiver::Webhook(hook) if hook.url.path == "/v2/enqueue"));
     assert_eq!(targets[1].number, 2);
-    assert!(read(&table("/a").repeat(2)).unwrap_err()[0].contains("is there twice"));
+    assert!(read(&table("/a").repeat(2)).unwrap_err()[0].contains("appears twice"));
 }
 
 #[test]
@@ -85,7 +85,7 @@ fn move_receivers_are_read() {
     assert_eq!(config.moves, [fifo, MoveTarget { receiver, vips: ["web".parse().unwrap()].into() }]);
     assert_eq!(config.notify, []);
     let twice = read(&"[[notify]]\nfifo = \"/run/a\"\n".repeat(2)).unwrap_err();
-    assert_eq!(twice, ["6: [[notify]] with /run/a is there twice: put all `vips` into one"]);
+    assert_eq!(twice, ["6: [[notify]] with /run/a appears twice: merge the `vips` into one table"]);
     assert_eq!(read("[[notify]]\nfifo = \"/run/a\"\nkinds = [\"vip\"]\n").unwrap_err().len(), 1);
 }
 
@@ -96,9 +96,9 @@ fn mistakes_are_named_without_secrets() {
         ("", "4: [[notify]] needs `script`, `url`, `smtp`, `move_script` or `fifo`"),
         ("script = \"a\"\nurl = \"http://x/\"", "4: [[notify]] needs `script`"),
         ("script = \"a\"\nca = \"/x\"", "6: [[notify]] has no key `ca`"),
-        ("script = \"a\"\nkinds = [\"sever\"]", "6: `kinds`: there are no events of kind `sever`"),
-        ("script = \"a\"\n[[notify]]\nscript = \"a\"", "6: [[notify]] with script a is there twice"),
-        ("url = \"htps://x/TOKEN\"", "5: `url`: this is not a URL"),
+        ("script = \"a\"\nkinds = [\"sever\"]", "6: `kinds`: unknown event kind `sever`"),
+        ("script = \"a\"\n[[notify]]\nscript = \"a\"", "6: [[notify]] with script a appears twice"),
+        ("url = \"htps://x/TOKEN\"", "5: `url`: invalid URL"),
         ("url = \"http://x:99999/TOKEN\"", "5: `url`: the port must be"),
         ("url = \"http://me:TOKEN@x/\"", "5: `url`: a URL with a user is not supported"),
         ("url = \"http://x/\"\nformat = \"teams\"", "6: `format`: use one of json, slack"),

@@ -1,4 +1,4 @@
-//! The keys of `[service.check]` that are for checks of type "dns".
+//! Keys of `dns` checks.
 
 use super::{protocol::transport, texts};
 use crate::{
@@ -15,12 +15,11 @@ use crate::{
     },
 };
 
-/// The types of record that can be asked for.
 const RECORDS: [&str; 11] = ["A", "AAAA", "CAA", "CNAME", "MX", "NAPTR", "NS", "PTR", "SOA", "SRV", "TXT"];
 
 pub(super) fn read(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<CheckKind> {
     if !table.has("name") {
-        findings.add(table.at, format!("{} of type \"dns\" needs `name`: the name that is asked for", table.title));
+        findings.add(table.at, format!("{} of type \"dns\" needs `name`: the name to query", table.title));
     }
     let transport = table.with_default("transport", text(transport), Transport::Udp, findings);
     let name = table.optional("name", text(name), findings);
@@ -34,7 +33,7 @@ pub(super) fn read(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -
     }))
 }
 
-/// RFC 1035 §2.3.4: 63 bytes a label, 255 in all with their lengths and the root's.
+/// RFC 1035 §2.3.4: 63 bytes per label, and 255 in total including length bytes and the root.
 fn name(text: &str) -> Decoded<String> {
     let bare = text.strip_suffix('.').unwrap_or(text);
     let label = |label: &str| {
@@ -43,7 +42,7 @@ fn name(text: &str) -> Decoded<String> {
     if text == "." || (bare.len() <= 253 && bare.split('.').all(label)) {
         return Ok(if text == "." { text } else { bare }.to_ascii_lowercase());
     }
-    Err(format!("`{}` is not a name in DNS", clip(text)))
+    Err(format!("`{}` is not a valid DNS name", clip(text)))
 }
 
 fn record(text: &str) -> Decoded<String> {
@@ -51,5 +50,5 @@ fn record(text: &str) -> Decoded<String> {
     if RECORDS.contains(&upper.as_str()) {
         return Ok(upper);
     }
-    Err(format!("`{}` is not a type of record that a check can ask for: use one of {}", clip(text), RECORDS.join(", ")))
+    Err(format!("`{}` is not a supported record type: use one of {}", clip(text), RECORDS.join(", ")))
 }

@@ -1,4 +1,4 @@
-//! The keys of `[service.check]` that are for checks of type "file".
+//! Keys of `file` checks.
 
 use super::texts;
 use crate::{
@@ -11,7 +11,7 @@ use crate::{
 
 pub(super) fn read(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<CheckKind> {
     if !table.has("path") {
-        let what = "needs `path`: the file on the observers' nodes, for example \"/run/shop/{server}\"";
+        let what = "needs `path`: the file on each checker, for example \"/run/shop/{server}\"";
         findings.add(table.at, format!("{} of type \"file\" {what}", table.title));
     }
     let path = table.optional("path", text(path), findings);

@@ -1,4 +1,4 @@
-//! The keys of `[service.check]` that are for checks of type "http".
+//! Keys of `http` checks.
 
 use super::{
     secret::{Source, inline_or_file, unredacted},
@@ -25,7 +25,7 @@ const MAX_PATH_BYTES: usize = 1024;
 const MAX_HEADERS: usize = 32;
 const MAX_HEADER_BYTES: usize = 1024;
 const MAX_SENT_BYTES: usize = 4096;
-/// What the agent says itself.
+/// Headers that the agent sets itself.
 const OWN_HEADERS: [&str; 4] = ["connection", "content-length", "host", "transfer-encoding"];
 
 pub(super) fn read(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<CheckKind> {
@@ -91,10 +91,10 @@ fn request(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Option
         follow_redirects: follow_redirects?,
     };
     if request.method == "HEAD" && request.wants_body() {
-        findings.add(table.at, "an answer to HEAD has no body: use another `method`");
+        findings.add(table.at, "a response to HEAD has no body: use another `method`");
     }
     if (request.send.is_some() || request.send_file.is_some()) && matches!(&*request.method, "GET" | "HEAD") {
-        findings.add(table.at, format!("`send`: {} takes no body: say `method = \"POST\"`", request.method));
+        findings.add(table.at, format!("`send`: {} takes no body: set `method = \"POST\"`", request.method));
     }
     Some(request)
 }
@@ -102,7 +102,7 @@ fn request(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Option
 fn accepted(listed: Option<List<StatusRange>>, findings: &mut ProblemCollector<'_>) -> Vec<StatusRange> {
     let Some(listed) = listed else { return vec![DEFAULT_STATUS] };
     if listed.is_empty {
-        findings.add(listed.at, "`status`: an empty list accepts no answer at all");
+        findings.add(listed.at, "`status`: an empty list accepts no response");
     }
     if listed.items.len() > MAX_STATUS_RANGES {
         findings.add(listed.at, format!("`status`: at most {MAX_STATUS_RANGES} entries"));
@@ -112,7 +112,7 @@ fn accepted(listed: Option<List<StatusRange>>, findings: &mut ProblemCollector<'
 
 fn version(text: &str) -> Decoded<HttpVersion> {
     let known = HttpVersion::ALL.into_iter().find(|version| version.name() == text);
-    known.ok_or_else(|| format!("`{}` is not a version of HTTP that a check speaks: use 1.0, 1.1 or 2", clip(text)))
+    known.ok_or_else(|| format!("`{}` is not a supported HTTP version: use 1.0, 1.1 or 2", clip(text)))
 }
 
 fn method(text: &str) -> Decoded<String> {
@@ -132,7 +132,7 @@ fn path(text: &str) -> Decoded<String> {
         return Ok(text.to_owned());
     }
     Err(format!(
-        "`{}` is not a path: begin it with `/`, or with `http://` and a host if a proxy is asked, percent-encode spaces and non-ASCII characters, at most {MAX_PATH_BYTES} bytes",
+        "`{}` is not a path: start with `/` (or `http://HOST` for a proxy), percent-encode spaces and non-ASCII characters, and use at most {MAX_PATH_BYTES} bytes",
         clip(&redacted_path(text))
     ))
 }
@@ -144,30 +144,30 @@ fn sent(text: &str) -> Decoded<String> {
 fn header_name(text: &str) -> Decoded<String> {
     let name = text.to_ascii_lowercase();
     if OWN_HEADERS.contains(&name.as_str()) {
-        return Err(format!("the agent says `{name}` itself{}", if name == "host" { ": use the key `host`" } else { "" }));
+        return Err(format!("the agent sets `{name}` itself{}", if name == "host" { ": use the key `host`" } else { "" }));
     }
     if (1..=64).contains(&name.len()) && name.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_')) {
         return Ok(name);
     }
-    Err(format!("`{}` is not the name of a header", clip(text)))
+    Err(format!("`{}` is not a valid header name", clip(text)))
 }
 
 fn header_value(text: &str) -> Decoded<String> {
     if text.len() <= MAX_HEADER_BYTES && text.chars().all(|c| c == ' ' || c.is_ascii_graphic()) && text.trim() == text {
         return Ok(text.to_owned());
     }
-    Err(format!("the value of a header is one line of ASCII without spaces around it, at most {MAX_HEADER_BYTES} bytes"))
+    Err(format!("a header value must be one line of ASCII without surrounding spaces, at most {MAX_HEADER_BYTES} bytes"))
 }
 
 fn digest<const DIGITS: usize>(text: &str) -> Decoded<String> {
     if text.len() == DIGITS && text.chars().all(|c| c.is_ascii_hexdigit()) {
         return Ok(text.to_ascii_lowercase());
     }
-    Err(format!("`{}` is no such sum: it has {DIGITS} digits in hex", clip(text)))
+    Err(format!("`{}` is not a valid digest: expected {DIGITS} hex digits", clip(text)))
 }
 
 fn status_range(value: &DeValue<'_>) -> Decoded<StatusRange> {
-    let bad = |what: &str| format!("{what} is no status: write codes from 100 to 599 as 200 or \"200-299\"");
+    let bad = |what: &str| format!("{what} is not a status: write codes from 100 to 599 as 200 or \"200-299\"");
     let range = match value {
         DeValue::Integer(_) => {
             let code = integer::<u16>(0..=65535)(value)?;

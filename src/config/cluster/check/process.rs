@@ -1,4 +1,4 @@
-//! The keys of `[service.check]` that are for checks of type "process".
+//! Keys of `process` checks.
 
 use super::texts;
 use crate::{
@@ -16,7 +16,7 @@ pub(super) fn read(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -
     let by_file = table.optional("pidfile", text(pidfile), findings);
     if has_name == has_pidfile {
         let what = "needs `name`, for example \"nginx\", or `pidfile`, for example \"/run/nginx.pid\"";
-        let both = if has_name { ": one of them" } else { "" };
+        let both = if has_name { ", but not both" } else { "" };
         findings.add(table.at, format!("{} of type \"process\" {what}{both}", table.title));
         return None;
     }

@@ -1,4 +1,4 @@
-//! The keys of `[service.check]` for protocols that the agent knows the dialogue of.
+//! Keys of the built-in protocol checks.
 
 use super::{texts, tls};
 use crate::{
@@ -47,28 +47,27 @@ pub(super) fn read(table: &mut Table<'_>, protocol: AppProtocol, findings: &mut 
         check.database = table.optional("database", text(texts::name), findings).map(|database| database.value);
         check.query = table.optional("query", text(texts::query), findings).map(|query| query.value);
         if check.tls.is_some() && !check.starttls {
-            findings.add(table.at, format!("\"{protocol}\" begins without TLS: use `starttls = true` in place of `tls = true`"));
+            findings.add(table.at, format!("\"{protocol}\" starts without TLS: use `starttls = true` instead of `tls = true`"));
         }
         let logs_in = check.password_file.is_some() || check.database.is_some() || check.query.is_some();
         if logs_in && check.user.is_none() {
-            findings.add(table.at, "`password_file`, `database` and `query` need `user`: who logs in");
+            findings.add(table.at, "`password_file`, `database` and `query` need `user`");
         }
     }
     match (protocol, &check.user, &check.password_file) {
         (AppProtocol::Redis | AppProtocol::Mysql | AppProtocol::Postgresql, ..) => {}
         (_, Some(_), None) | (_, None, Some(_)) => {
-            findings.add(table.at, "`user` and `password_file` go together: name both, or neither");
+            findings.add(table.at, "`user` and `password_file` go together: set both or neither");
         }
         (_, None, None) | (_, Some(_), Some(_)) => {}
     }
     Some(CheckKind::Protocol(check))
 }
 
-/// What carries a protocol that both can.
 pub(super) fn transport(text: &str) -> Decoded<Transport> {
     match text {
         "tcp" => Ok(Transport::Tcp),
         "udp" => Ok(Transport::Udp),
-        _ => Err(format!("`{}` carries no check: use tcp or udp", clip(text))),
+        _ => Err(format!("`{}` is not a transport: use tcp or udp", clip(text))),
     }
 }

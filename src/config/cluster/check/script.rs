@@ -1,4 +1,4 @@
-//! The keys of `[service.check]` that are for checks of type "script".
+//! Keys of `script` checks.
 
 use super::secret::{Source, inline_or_file};
 use crate::{

@@ -6,18 +6,18 @@ use crate::{
 };
 use toml::de::DeValue;
 
-/// A value, or the file on the observers' nodes that holds it.
+/// An inline value, or the file on each observer that holds it.
 pub(super) enum Source<T> {
     Inline(T),
     File(SecretFile),
 }
 
-/// Decodes a text by `read`, whose errors must not quote it, or the name of a file.
+/// Decodes a file reference, or a string using `read`, whose errors must not quote the value.
 pub(super) fn inline_or_file<T>(read: impl Fn(&str) -> Decoded<T>) -> impl Fn(&DeValue<'_>) -> Decoded<Source<T>> {
     move |value| match value {
         DeValue::Table(table) => match table.get("file").filter(|_| table.len() == 1) {
             Some(name) => parsed(name.get_ref()).map(Source::File),
-            None => Err("write a text in quotes, or { file = \"name\" }".to_owned()),
+            None => Err("expected a string, or { file = \"name\" }".to_owned()),
         },
         _ => text(|text| unredacted(text).and_then(&read))(value).map(Source::Inline),
     }
@@ -26,7 +26,7 @@ pub(super) fn inline_or_file<T>(read: impl Fn(&str) -> Decoded<T>) -> impl Fn(&D
 /// Refuses a value from a redacted export, which would replace the real credential.
 pub(super) fn unredacted(text: &str) -> Decoded<&str> {
     if text.contains(REDACTED) {
-        return Err(format!("{REDACTED} stands for a value that was not shown: write the value, or export as an administrator"));
+        return Err(format!("{REDACTED} is a placeholder for a hidden value: write the real value, or export as an administrator"));
     }
     Ok(text)
 }

@@ -1,4 +1,4 @@
-//! The keys of `[service.check]` that are for checks of type "tcp" and "udp": `steps`, each of which sends something or waits for it.
+//! Keys of `tcp` and `udp` checks, including their send/expect `steps`.
 
 use super::{
     secret::{Source, inline_or_file},
@@ -28,14 +28,14 @@ pub(super) fn read(table: &mut Table<'_>, transport: Transport, findings: &mut P
     let steps: Vec<Step> = tables.into_iter().filter_map(|table| step(table, findings)).collect();
     let upgrades = steps.iter().filter(|step| **step == Step::StartTls).count();
     if upgrades > 1 || (upgrades == 1 && transport == Transport::Udp) {
-        findings.add(at, "`steps`: `starttls` goes once, and with type = \"tcp\"");
+        findings.add(at, "`steps`: `starttls` is allowed once, and only with type = \"tcp\"");
     }
     let tls = match transport {
         Transport::Tcp => tls::read(table, upgrades > 0, findings),
         Transport::Udp => None,
     };
     if transport == Transport::Udp && !matches!(steps.first(), Some(Step::Send(_) | Step::SendFile(_))) && steps.len() == count {
-        let what = "needs `steps`, and the first one sends something: a server answers nothing unasked";
+        let what = "needs `steps` that start with a send: a UDP server only responds to requests";
         findings.add(at, format!("{} of type \"udp\" {what}", table.title));
     }
     if steps.len() < count {
@@ -61,14 +61,14 @@ fn step(mut table: Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<Ste
     let given = ["send", "send_hex", "expect", "expect_hex", "starttls"].into_iter().filter(|key| table.has(key)).count();
     table.finish(findings);
     if given != 1 {
-        findings.add(at, "a step has one of `send`, `send_hex`, `expect`, `expect_hex` and `starttls = true`");
+        findings.add(at, "a step needs exactly one of `send`, `send_hex`, `expect`, `expect_hex` and `starttls = true`");
         return None;
     }
     let step = steps.into_iter().flatten().next();
     match (step, unless) {
         (Some(Step::Expect { pattern, .. }), unless) => Some(Step::Expect { pattern, unless: unless.map(|unless| unless.value) }),
         (Some(_), Some(unless)) => {
-            findings.add(unless.at, "`unless` goes with `expect`");
+            findings.add(unless.at, "`unless` needs `expect`");
             None
         }
         (step, _) => step,
@@ -84,5 +84,5 @@ fn send(text: &str) -> Decoded<Vec<u8>> {
 
 fn send_hex(text: &str) -> Decoded<Vec<u8>> {
     let pattern: BytePattern = text.parse().map_err(|error: BadBytes| error.to_string())?;
-    pattern.exactly().ok_or_else(|| "`?` can be expected, not sent".to_owned())
+    pattern.exactly().ok_or_else(|| "`?` wildcards are only allowed in `expect_hex`".to_owned())
 }

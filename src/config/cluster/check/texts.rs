@@ -1,4 +1,4 @@
-//! Texts that several kinds of check have: names, files of the observers' nodes, regular expressions.
+//! String decoders shared by several check types: names, paths and regular expressions.
 
 use crate::{
     config::document::{Decoded, clip},
@@ -9,12 +9,12 @@ const MAX_NAME_BYTES: usize = 253;
 const MAX_QUERY_BYTES: usize = 1024;
 const MAX_FILE_BYTES: usize = 1024;
 
-/// Something that is sent within a line of a protocol: a name, a user.
+/// A value sent within a protocol line, such as a user name.
 pub(super) fn name(text: &str) -> Decoded<String> {
     sent(text, MAX_NAME_BYTES)
 }
 
-/// What a database is asked.
+/// A database query.
 pub(super) fn query(text: &str) -> Decoded<String> {
     sent(text, MAX_QUERY_BYTES)
 }
@@ -27,7 +27,7 @@ fn sent(text: &str, most_bytes: usize) -> Decoded<String> {
     Err(format!("`{}` cannot be sent: use 1 to {most_bytes} bytes without control characters", clip(&shown)))
 }
 
-/// The name of a host, for a `Host` header or TLS.
+/// A host name, for a `Host` header or SNI.
 pub(super) fn host(text: &str) -> Decoded<String> {
     let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '.' | '_' | ':' | '[' | ']');
     if !text.is_empty() && text.len() <= MAX_NAME_BYTES && text.chars().all(legal) {
@@ -36,23 +36,22 @@ pub(super) fn host(text: &str) -> Decoded<String> {
     Err(format!("`{}` is not a host name", clip(text)))
 }
 
-/// A file on each observer's node.
+/// An absolute path on each observer.
 pub(super) fn file(text: &str) -> Decoded<String> {
-    file_on(text, "the observers' nodes")
+    file_on(text, "the checkers")
 }
 
-/// A file on other nodes, which are called `whose`.
+/// An absolute path on other nodes, which `nodes` describes in the error.
 pub(super) fn file_on(text: &str, whose: &str) -> Decoded<String> {
     if text.starts_with('/') && text.len() <= MAX_FILE_BYTES && !text.chars().any(char::is_control) {
         return Ok(text.to_owned());
     }
     let shown = text.escape_debug().to_string();
-    Err(format!("`{}` is not a file: give its whole path on {whose}, beginning with `/`", clip(&shown)))
+    Err(format!("`{}` is not a file: give its absolute path on {whose}", clip(&shown)))
 }
 
-/// A regular expression.
 pub(super) fn regex(text: &str) -> Decoded<String> {
     pattern::compile(text)
         .map(|_| text.to_owned())
-        .map_err(|why| format!("`{}` is {why}", clip(&text.escape_debug().to_string())))
+        .map_err(|why| format!("`{}`: {why}", clip(&text.escape_debug().to_string())))
 }

@@ -1,4 +1,4 @@
-//! The keys of `[service.check]` that say how TLS is spoken.
+//! TLS keys of a check.
 
 use super::texts::{file, host};
 use crate::{
@@ -13,11 +13,12 @@ use std::{ops::RangeInclusive, time::Duration};
 
 const EXPIRY: RangeInclusive<Duration> = Duration::from_secs(3600)..=Duration::from_secs(3600 * 24 * 366);
 
-/// Reads `tls` and what goes with it. `upgrades`: TLS begins later in the connection, and needs no `tls = true`.
+/// Parses `tls` and related keys. `upgrades` means that STARTTLS is used, so `tls = true` is not
+/// needed.
 pub(super) fn read(table: &mut Table<'_>, upgrades: bool, findings: &mut ProblemCollector<'_>) -> Option<TlsCheck> {
     let at_once = table.optional("tls", boolean, findings);
     if let Some(at_once) = at_once.as_ref().filter(|at_once| at_once.value && upgrades) {
-        findings.add(at_once.at, "`tls`: leave it out: TLS begins later in this connection");
+        findings.add(at_once.at, "`tls`: omit it, since this check uses STARTTLS");
     }
     let wanted = upgrades || at_once.is_some_and(|at_once| at_once.value);
     if !wanted {
@@ -42,7 +43,7 @@ pub(super) fn read(table: &mut Table<'_>, upgrades: bool, findings: &mut Problem
         (Some(certificate), Some(key)) => Some(ClientCertificate { certificate: certificate.value, key: key.value }),
         (None, None) => None,
         (Some(alone), None) | (None, Some(alone)) => {
-            findings.add(alone.at, "`certificate` and `key` go together: name both files");
+            findings.add(alone.at, "`certificate` and `key` go together: set both");
             None
         }
     };

@@ -1,4 +1,4 @@
-//! The keys of every `[service.check]` that say where a server is probed, and by which way.
+//! Keys common to all checks that set the probe's target and source.
 
 use super::super::places::PORTS;
 use crate::{
@@ -18,16 +18,16 @@ use toml::de::DeValue;
 
 const MARKS: std::ops::RangeInclusive<i64> = 1..=u32::MAX as i64;
 
-/// Who is asked.
+/// The servers that a check applies to.
 #[derive(Clone, Copy)]
 pub(in super::super) enum Asked<'n> {
-    /// The servers of a service.
+    /// All servers of a service.
     All,
-    /// One server, with its name if that could be read.
+    /// One server, with its name if that is valid.
     One(Option<&'n ServerName>),
 }
 
-/// `port`, `connect_address`, and `bind`, `interface`, `mark`, `in_path` and `proxy_protocol`.
+/// Parses `port`, `connect_address`, `bind`, `interface`, `mark`, `in_path` and `proxy_protocol`.
 pub(super) fn read(
     table: &mut Table<'_>,
     who: Asked<'_>,
@@ -62,7 +62,7 @@ pub(super) fn read(
     (port.map(|port| port.value), connect, source)
 }
 
-/// Those of all servers of a service, of which a single server takes its own.
+/// Parses the per-server table. A single server keeps only its own entry.
 fn connect_addresses(table: &mut Table<'_>, who: Asked<'_>, findings: &mut ProblemCollector<'_>) -> BTreeMap<ServerName, IpAddr> {
     let connect = table.table("connect_address", "[service.check.connect_address]", findings);
     let name = |text: &str| text.parse::<ServerName>().map_err(|error| error.to_string());

@@ -1,4 +1,4 @@
-//! What must hold within one service: its packets, its servers, and what IPVS can do with them.
+//! Validates a single service against what IPVS supports.
 
 use super::{DraftServer, DraftService};
 use crate::{
@@ -10,7 +10,7 @@ use std::{
     net::IpAddr,
 };
 
-/// `addresses`: those that it is served on; none where its VIP group is not known.
+/// `addresses` are the service's VIPs; empty if its group is unknown.
 pub(super) fn check(service: &DraftService, addresses: &BTreeSet<IpAddr>, findings: &mut ProblemCollector<'_>) {
     packets(service, findings);
     ports(service, findings);
@@ -20,7 +20,7 @@ pub(super) fn check(service: &DraftService, addresses: &BTreeSet<IpAddr>, findin
     families(service, addresses, findings);
 }
 
-/// What IPVS does for packets of some kinds only.
+/// Options that IPVS supports only for some protocols or listeners.
 fn packets(service: &DraftService, findings: &mut ProblemCollector<'_>) {
     let Some(listener) = &service.listener else { return };
     let (protocol, is_all) = match &listener.value {
@@ -28,7 +28,7 @@ fn packets(service: &DraftService, findings: &mut ProblemCollector<'_>) {
         Listener::Mark(_) => (None, false),
     };
     if is_all && service.persistence.is_none() {
-        findings.add(listener.at, "a service on all ports needs [service.persistence]: IPVS takes none without");
+        findings.add(listener.at, "a service on all ports needs [service.persistence]: IPVS requires it");
     }
     if let Some(one_packet) = service.one_packet.as_ref().filter(|_| protocol.is_some_and(|protocol| protocol != Protocol::Udp))
         && one_packet.value
@@ -37,18 +37,18 @@ fn packets(service: &DraftService, findings: &mut ProblemCollector<'_>) {
     }
     let engine = service.persistence.iter().flatten().any(|persistence| persistence.engine.is_some());
     if engine && protocol.is_some_and(|protocol| protocol != Protocol::Udp) {
-        findings.add(listener.at, "a persistence engine reads datagrams: use it with protocol = \"udp\" or with `mark`");
+        findings.add(listener.at, "a persistence engine needs protocol = \"udp\" or `mark`");
     }
     let needs_port = |check: &Check| check.port.is_none() && !matches!(check.kind, CheckKind::Ping | CheckKind::Process(_));
     let unported = service.servers.iter().filter(|server| server.port.is_none() && listener.value.first_port().is_none());
     for check in unported.flat_map(|server| checks_of(service, server)) {
         if check.value.as_ref().is_some_and(needs_port) {
-            findings.add(check.at, "this check needs `port`: the service names no port of its own");
+            findings.add(check.at, "this check needs `port`, because the service has none");
         }
     }
 }
 
-/// What a server is asked: its own checks, or else those of its service.
+/// The server's own checks, or else those of its service.
 pub(super) fn checks_of<'d>(service: &'d DraftService, server: &'d DraftServer) -> &'d [At<Option<Check>>] {
     if server.checks.is_empty() { &service.checks } else { &server.checks }
 }
@@ -57,7 +57,8 @@ fn sorry_server(service: &DraftService) -> Option<&RealServer> {
     service.when_down.as_ref()?.sorry_server.as_ref()
 }
 
-/// Each server's address, with its place and how packets reach it. The sorry server has the place of its service.
+/// Each server's position, address and forwarding method. The sorry server gets its service's
+/// position.
 fn addresses_of_servers(service: &DraftService) -> impl Iterator<Item = (usize, IpAddr, ForwardMethod)> {
     let of_pool = service.servers.iter().filter_map(|server| {
         let address = server.address.as_ref()?;
@@ -66,50 +67,50 @@ fn addresses_of_servers(service: &DraftService) -> impl Iterator<Item = (usize, 
     of_pool.chain(sorry_server(service).map(|server| (service.at, server.address, server.forward)))
 }
 
-/// `connect_address` is about servers of this service.
+/// `connect_address` must name servers of this service.
 fn connect_addresses(service: &DraftService, findings: &mut ProblemCollector<'_>) {
     let servers: BTreeSet<_> = service.servers.iter().filter_map(|server| Some(&server.name.as_ref()?.value)).collect();
     let checks = service.checks.iter().filter_map(|check| Some((check.at, check.value.as_ref()?)));
     for (at, name) in checks.flat_map(|(at, check)| check.connect.keys().map(move |name| (at, name))) {
         if !servers.contains(name) {
-            findings.add(at, format!("`connect_address`: this service has no server called `{name}`"));
+            findings.add(at, format!("`connect_address`: this service has no server named `{name}`"));
         }
     }
 }
 
-/// Whether a process runs on a server, only an agent there can tell.
+/// A process check needs an agent on the server.
 fn processes(service: &DraftService, findings: &mut ProblemCollector<'_>) {
     let is_of_process = |check: &At<Option<Check>>| check.value.as_ref().is_some_and(|check| check.kind.process().is_some());
     let needs_process = |server: &&DraftServer| checks_of(service, server).iter().any(is_of_process);
     for server in service.servers.iter().filter(|server| server.agentless).filter(needs_process) {
-        let what = "a server with agentless = true has nobody who could look for its process: run an agent there, or use a check of another type, for example \"tcp\"";
+        let what = "a process check needs an agent on the server, but this one has agentless = true: run an agent there, or use another check type such as \"tcp\"";
         findings.add(server.at, what);
     }
 }
 
-/// With a quorum above the weight of all servers the sorry server would answer for good.
+/// With a quorum above the pool's total weight, the sorry server would always be used.
 fn quorum(service: &DraftService, findings: &mut ProblemCollector<'_>) {
     let when_down = service.when_down.as_ref().filter(|when_down| when_down.gives_way_below_quorum(service.servers.len()));
     let Some(quorum) = when_down.and_then(|when_down| when_down.quorum) else { return };
     let whole: u64 = service.servers.iter().map(|server| u64::from(server.weight.0)).sum();
-    // Whoever gives all servers weight 0 wants the sorry server.
+    // A total weight of 0 is a deliberate switch to the sorry server.
     if (1..u64::from(quorum.weight)).contains(&whole) {
         let what = format!(
-            "`quorum`: all servers have weight {whole} together, so that {} is never reached and the sorry server always answers: use {whole} or less",
+            "`quorum`: the total weight of all servers is {whole}, so {} is never reached and the sorry server is always used: use {whole} or less",
             quorum.weight
         );
         findings.add(service.at, what);
     }
 }
 
-/// Only address translation changes a port.
+/// Only NAT can change the port.
 fn ports(service: &DraftService, findings: &mut ProblemCollector<'_>) {
     let Some(listener) = &service.listener else { return };
     let is_portless = listener.value.first_port().is_none();
     let from_director = |server: &&DraftServer| server.forward == Some(ForwardMethod::SourceNat) && server.port.is_none();
     if let Some(server) = service.servers.iter().find(from_director).filter(|_| is_portless) {
         let at = server.address.as_ref().map_or(service.at, |address| address.at);
-        findings.add(at, "`source_nat` needs the server's `port`: the service names no port of its own");
+        findings.add(at, "`source_nat` needs the server's `port`, because the service has none");
     }
     let own = listener.value.first_port().filter(|_| listener.value.count() == 1);
     let of_pool = service.servers.iter().filter_map(|server| {
@@ -129,13 +130,14 @@ fn ports(service: &DraftService, findings: &mut ProblemCollector<'_>) {
             Some(own) => {
                 format!("port {port} differs from the service's {own}: {how} not change ports, so they must be the same")
             }
-            None => format!("leave `port` out: {how} not change ports, and the service has not one alone"),
+            None => format!("omit `port`: {how} not change ports, and the service does not have a single port"),
         };
         findings.add(at, message);
     }
 }
 
-/// With `inhibit` a server that has failed has weight 0, and clients are not to be sent there all the same.
+/// With `inhibit`, a failed server stays in IPVS with weight 0. Rejects settings that would still
+/// send clients to it.
 pub(super) fn inhibited(service: &DraftService, ipvs: &IpvsSettings, findings: &mut ProblemCollector<'_>) {
     /// See Linux's networking/ipvs-sysctl.rst.
     const EXPIRES: &str = "expire_quiescent_template";
@@ -143,41 +145,43 @@ pub(super) fn inhibited(service: &DraftService, ipvs: &IpvsSettings, findings: &
         return;
     }
     if let Some(Listener::Ports(Protocol::Udp, _)) = service.listener.as_ref().map(|listener| &listener.value) {
-        let what = "`inhibit` is for connections, and UDP has none: clients that keep their port would be sent to a server that has failed for as long as they ask; leave it out";
+        let what = "`inhibit` does not work with UDP: clients that keep their source port would stay on the failed server; remove it";
         findings.add(service.at, what);
     }
     if let Some(scheduler) = service.scheduler.as_ref().filter(|known| known.refuses_for_weight_0(service.scheduler_flags)) {
         let instead = match scheduler {
             Scheduler::Sh | Scheduler::Mh => format!("add its flag \"{scheduler}-fallback\""),
-            _ => "use another one".to_owned(),
+            _ => "use another scheduler".to_owned(),
         };
         let what = format!(
-            "`inhibit`: scheduler {scheduler} gives a part of the clients to a server of weight 0, and these get no answer: {instead}"
+            "`inhibit`: scheduler {scheduler} still maps some clients to a server of weight 0, and they get no response: {instead}"
         );
         findings.add(service.at, what);
     }
     if service.persistence.is_some() && !ipvs.all.contains_key(EXPIRES) {
         let what = format!(
-            "`inhibit`: persistence would bring clients back to a server that has failed: say `{EXPIRES} = 1` in [ipvs.sysctl], and they go elsewhere"
+            "`inhibit`: persistence would send clients back to a failed server: set `{EXPIRES} = 1` in [ipvs.sysctl]"
         );
         findings.add(service.at, what);
     }
 }
 
-/// IPVS tells nothing of connections while it has a server of another family than its service (`ip_vs_genl_new_daemon` in `net/netfilter/ipvs/ip_vs_ctl.c`).
+/// IPVS cannot sync connections while a server's address family differs from its service's
+/// (`ip_vs_genl_new_daemon` in `net/netfilter/ipvs/ip_vs_ctl.c`).
 pub(super) fn synchronised(service: &DraftService, addresses: &BTreeSet<IpAddr>, findings: &mut ProblemCollector<'_>) {
     for (at, address, forward) in addresses_of_servers(service) {
         let is_crossed = |vip: &IpAddr| vip.is_ipv4() != address.is_ipv4() && forward.leads(vip, &address);
         if addresses.iter().any(is_crossed) {
             let what = format!(
-                "{address} is of another family than the VIPs that it serves: IPVS tells no connections then, so leave [ipvs.sync] out, or the server"
+                "{address} is not in the address family of its VIPs, which stops IPVS from syncing connections: remove [ipvs.sync] or this server"
             );
             findings.add(at, what);
         }
     }
 }
 
-/// On a server, one tunnel device takes GRE for an address: either with checksums or without (`ip_tunnel_rcv` in net/ipv4/ip_tunnel.c).
+/// A server has one GRE device per address, which either requires checksums or rejects them
+/// (`ip_tunnel_rcv` in net/ipv4/ip_tunnel.c).
 pub(super) fn gre_checksums(services: &[DraftService], findings: &mut ProblemCollector<'_>) {
     let mut seen = BTreeMap::new();
     for server in services.iter().flat_map(|service| &service.servers).filter(|server| !server.agentless) {
@@ -188,13 +192,13 @@ pub(super) fn gre_checksums(services: &[DraftService], findings: &mut ProblemCol
         if first != checksum {
             let (address, line) = (address.value, findings.line_of(at));
             let what =
-                format!("{address} gets GRE with another `tunnel_checksum` already (line {line}): it takes one kind alone");
+                format!("{address} already receives GRE with a different `tunnel_checksum` (line {line}): a server supports only one setting");
             findings.add(server.at, what);
         }
     }
 }
 
-/// A packet of one family reaches a server of the other one in a tunnel alone.
+/// Only a tunnel can forward to a server of the other address family.
 fn families(service: &DraftService, addresses: &BTreeSet<IpAddr>, findings: &mut ProblemCollector<'_>) {
     let reaches = |vip: &IpAddr, server: &DraftServer| match (&server.address, server.forward) {
         (Some(address), Some(forward)) => forward.leads(vip, &address.value),
@@ -217,6 +221,6 @@ fn families(service: &DraftService, addresses: &BTreeSet<IpAddr>, findings: &mut
     if let Some(vip) = deserted.filter(|_| !service.servers.is_empty()) {
         let family = family(vip);
         findings
-            .add(service.at, format!("nobody would answer at {vip}: add a server with an {family} address, or say `addresses`"));
+            .add(service.at, format!("no server can serve {vip}: add a server with an {family} address, or set `addresses`"));
     }
 }

@@ -1,5 +1,4 @@
-//! Whether the addresses of groups that are held by VRRP can be advertised, whether each virtual router is the only one with its id, and whether groups can
-//! move together.
+//! Validates VRRP groups: advertised addresses, unique virtual router IDs and sync groups.
 
 use crate::{
     config::{cluster::vip::DraftVip, document::At, problem::ProblemCollector},
@@ -8,9 +7,8 @@ use crate::{
 };
 use std::{collections::BTreeMap, net::IpAddr};
 
-const NONE_ADVERTISED: &str = "VRRP needs an address to advertise: one on the group's own `interface`, or one on another that `excluded` does not name, like `excluded = []`";
+const NONE_ADVERTISED: &str = "VRRP needs an address to advertise: one on the group's own `interface`, or one on another interface with `excluded = []`";
 
-/// Adds a finding for each group of which that is not so.
 pub(super) fn check(vips: &[DraftVip], findings: &mut ProblemCollector<'_>) {
     let mut seen = BTreeMap::new();
     for vip in vips {
@@ -21,11 +19,11 @@ pub(super) fn check(vips: &[DraftVip], findings: &mut ProblemCollector<'_>) {
         }
         one_owner(instance, *at, findings);
         for node in instance.priorities.keys().filter(|node| !vip.preference.allows(node)) {
-            findings.add(*at, format!("`priorities`: {node} is not in `only`, and so never holds the group"));
+            findings.add(*at, format!("`priorities`: {node} is not in `only`, so it can never hold the group"));
         }
         let advertised = vip.advertised(instance);
         let Some(first) = advertised.first().copied() else {
-            // Where there is no address at all, that is said already.
+            // A missing address list has already been reported.
             if !vip.addresses.is_empty() {
                 findings.add(*at, NONE_ADVERTISED);
             }
@@ -35,37 +33,37 @@ pub(super) fn check(vips: &[DraftVip], findings: &mut ProblemCollector<'_>) {
         if let Err(why) = router_settings(instance, addresses) {
             findings.add(*at, in_terms_of_the_file(why));
         } else if let Some(peer) = instance.peers.iter().find(|peer| peer.is_ipv4() != first.is_ipv4()) {
-            findings.add(*at, format!("`peers`: {peer} is of another family than {first}, which is advertised to it"));
+            findings.add(*at, format!("`peers`: {peer} is not in the same address family as the advertised {first}"));
         }
         let id = (vip.interface.as_deref(), instance.vrid, first.is_ipv4());
         if let Some(line) = seen.insert(id, *at).map(|other| findings.line_of(other)) {
             findings.add(
                 *at,
-                format!("another VIP group on this interface has the virtual router id {} already (line {line})", instance.vrid),
+                format!("another VIP group on this interface already has virtual router id {} (line {line})", instance.vrid),
             );
         }
     }
     together(vips, findings);
 }
 
-/// An owner is MASTER at once, whatever others are.
+/// An address owner becomes MASTER unconditionally.
 fn one_owner(instance: &VrrpInstance, at: usize, findings: &mut ProblemCollector<'_>) {
     let owners: Vec<String> = instance.owners().map(ToString::to_string).collect();
     if owners.len() > 1 {
         findings.add(
             at,
-            format!("`priorities`: 255 is for one router, which is always MASTER, and {} have it", owners.join(" and ")),
+            format!("`priorities`: only one router can have 255, but {} do", owners.join(" and ")),
         );
     } else if !owners.is_empty() && instance.sync.is_some() {
-        findings.add(at, "`priorities`: who has 255 waits for no other group, as `sync` wants it: use 254 at most");
+        findings.add(at, "`priorities`: 255 makes a router MASTER unconditionally, which conflicts with `sync`: use 254 at most");
     }
 }
 
-/// Groups with the same `sync`: all directors have to prefer the same one for them, or none of the groups would ever stay.
+/// Groups with the same `sync` must rank directors identically, or they would never settle on one.
 fn together(vips: &[DraftVip], findings: &mut ProblemCollector<'_>) {
     let mut all = BTreeMap::<&SyncName, Vec<(usize, &VrrpInstance, &Preference)>>::new();
     for (vip, At { value, at }) in vips.iter().filter_map(|vip| Some((vip, vip.vrrp.as_ref()?))) {
-        // One that could not be read may be the missing one.
+        // The invalid instance may be the missing partner.
         let Some(instance) = value else { return };
         if let Some(sync) = &instance.sync {
             all.entry(sync).or_default().push((*at, instance, &vip.preference));
@@ -77,7 +75,7 @@ fn together(vips: &[DraftVip], findings: &mut ProblemCollector<'_>) {
             findings.add(
                 first,
                 format!(
-                    "`sync`: no other VIP group is of `{sync}`: say the same in each [vip.vrrp] that moves together with this one"
+                    "`sync`: no other VIP group is in `{sync}`: set the same name in each [vip.vrrp] that should move with this one"
                 ),
             );
         }
@@ -87,7 +85,7 @@ fn together(vips: &[DraftVip], findings: &mut ProblemCollector<'_>) {
             for (key, _) in differs.into_iter().filter(|(_, differs)| *differs) {
                 findings.add(
                     *at,
-                    format!("`{key}`: groups of `{sync}` move together, so that they need the same ones as in line {line}"),
+                    format!("`{key}`: groups in `{sync}` move together, so this must match line {line}"),
                 );
             }
         }
@@ -97,9 +95,9 @@ fn together(vips: &[DraftVip], findings: &mut ProblemCollector<'_>) {
 fn in_terms_of_the_file(why: SettingsError) -> String {
     match why {
         SettingsError::Families { first, other } => format!(
-            "a virtual router has addresses of one family, and this group has {first} and {other}: make it two groups, each with a [vip.vrrp], or name those of one family in `excluded`"
+            "a virtual router advertises one address family, but this group has {first} and {other}: split it into two groups, each with a [vip.vrrp], or list one family in `excluded`"
         ),
-        SettingsError::AddressCount(_) => format!("{why}: name the others in `excluded`"),
+        SettingsError::AddressCount(_) => format!("{why}: list the others in `excluded`"),
         SettingsError::Version(_)
         | SettingsError::Vrid
         | SettingsError::Priority

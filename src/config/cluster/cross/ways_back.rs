@@ -1,4 +1,5 @@
-//! Answers of servers behind address translation go to an address of their VIP group, which must not be on the server itself.
+//! Validates the NAT return path. A NAT server routes responses through an address of the VIP
+//! group, so it must not have all of them on `lo`.
 
 use super::{Draft, DraftServer, Groups, addresses_of};
 use crate::{config::problem::ProblemCollector, model::ForwardMethod};
@@ -7,7 +8,7 @@ use std::{
     net::IpAddr,
 };
 
-/// The virtual addresses that each server has on `lo`.
+/// The VIPs that each server has on `lo`.
 type OnLo = BTreeMap<IpAddr, BTreeSet<IpAddr>>;
 
 pub(super) fn check(draft: &Draft, groups: &Groups<'_>, findings: &mut ProblemCollector<'_>) {
@@ -35,7 +36,7 @@ pub(super) fn check(draft: &Draft, groups: &Groups<'_>, findings: &mut ProblemCo
                 findings.add(
                     address.at,
                     format!(
-                        "answers of {} go to the director by {vip}, which this server has on `lo` for another service: add an address to VIP group `{group}` that no service on it uses",
+                        "NAT responses from {} return through {vip}, which this server has on `lo` for another service: add an address to VIP group `{group}` that none of its services uses",
                         address.value
                     ),
                 );

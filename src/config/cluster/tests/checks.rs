@@ -1,4 +1,4 @@
-//! Checks as they can be written, and what is wrong with others.
+//! Tests of valid and invalid checks.
 
 use crate::{
     config::cluster::{check::KEYS_OF_TYPES, parse, to_toml},
@@ -140,7 +140,7 @@ fn kind() -> impl Strategy<Value = CheckKind> {
     ]
 }
 
-/// Any check, but for `connect_address`, which is about servers.
+/// An arbitrary check, without `connect_address`, which depends on the servers.
 pub(super) fn check() -> impl Strategy<Value = Check> {
     let rhythm = duration(100..=3_600_000).prop_flat_map(|interval| {
         let ms = interval.as_millis().try_into().unwrap();
@@ -174,13 +174,12 @@ fn file(lines: &str) -> String {
     )
 }
 
-/// The problems of `[service.check]` with these lines, without the place.
+/// The problems of a `[service.check]` with these lines, without positions.
 fn said(lines: &str) -> Vec<String> {
     let lines = parse("c.toml", &file(lines)).err().map(|problems| problems.lines()).unwrap_or_default();
     lines.into_iter().map(|line| line.splitn(4, ':').last().unwrap_or_default().trim().to_owned()).collect()
 }
 
-/// The rules with a check of these lines.
 fn rules(lines: &str) -> RuleSet {
     parse("c.toml", &file(lines)).unwrap_or_else(|problems| panic!("{}", problems.lines().join("\n")))
 }
@@ -243,7 +242,7 @@ fn every_key_is_in_the_document() {
     }
 }
 
-/// What server `r1` must pass, where its service and it have these lines.
+/// The effective checks of server `r1`, given lines for its service and for itself.
 fn of_server(service: &str, server: &str) -> Result<Vec<Check>, Vec<String>> {
     let text = format!(
         "[[vip]]\nname = \"v\"\ninterface = \"eth0\"\naddresses = [\"10.0.0.100\"]\n[[service]]\nname = \"s\"\nvip = \"v\"\nport = 80\n\
@@ -255,7 +254,7 @@ fn of_server(service: &str, server: &str) -> Result<Vec<Check>, Vec<String>> {
 }
 
 #[test]
-fn a_server_may_have_several_checks_and_its_own_in_place_of_its_services() {
+fn server_checks_replace_or_inherit_the_services() {
     let http = "[service.check]\ntype = \"http\"\npath = \"/up\"\ninterval = \"2s\"\nconnect_address = { r1 = \"10.1.0.21\" }";
     let both = "[[service.check]]\ntype = \"tcp\"\n[[service.check]]\ntype = \"ping\"";
     let (tcp, ping) = (Check::of(CheckKind::Tcp), Check::of(CheckKind::Ping));
@@ -273,14 +272,14 @@ fn a_server_may_have_several_checks_and_its_own_in_place_of_its_services() {
     assert_eq!(
         of_server(http, "check = { port = 8080, path = \"/r1\" }"),
         Ok(vec![expected]),
-        "the rest is as its service has it"
+        "other keys are inherited"
     );
     let untyped = "c.toml:16:9: [service.server.check] needs `type`".to_owned();
-    assert_eq!(of_server(both, "check = { port = 8080 }"), Err(vec![untyped]), "there is no single one to go by");
+    assert_eq!(of_server(both, "check = { port = 8080 }"), Err(vec![untyped]), "there is no single check to inherit from");
 }
 
 #[test]
-fn what_is_wrong_with_a_check_is_said_with_the_next_step() {
+fn check_errors_name_the_fix() {
     for (lines, expected) in [
         ("type = \"https\"", "`type`: `https` is not a type of check: use http with `tls = true`"),
         ("type = \"smpt\"", "`type`: `smpt` is not a type of check: did you mean smtp?"),

@@ -1,4 +1,4 @@
-//! What `[ipvs.sync]` may say, and that it is written as it is read.
+//! Tests of `[ipvs.sync]`.
 
 use super::{WEB, problems};
 use crate::{
@@ -18,22 +18,22 @@ fn read(lines: &str) -> ConnectionSync {
 }
 
 #[test]
-fn the_table_alone_is_enough_and_the_rest_is_as_the_kernel_has_it() {
+fn empty_table_uses_kernel_defaults() {
     let defaults = read("");
     assert_eq!(defaults, ConnectionSync::default());
     assert_eq!(defaults.to_string(), "id 1 on the agent's interface, group 224.0.0.81 port 8848, ttl 1, maxlen 1472");
-    assert_eq!(read("group = \"ff02::81\"").max_bytes, 1452, "the longer header of IPv6 fits too");
+    assert_eq!(read("group = \"ff02::81\"").max_bytes, 1452, "allows for the longer IPv6 header");
     assert_eq!(parse("f", WEB).unwrap().ipvs.sync, None);
 }
 
 #[test]
-fn everything_that_it_says_is_written_again() {
+fn all_keys_round_trip() {
     let all = "interface = \"eth1\"\ngroup = \"239.1.2.3\"\nid = 7\nport = 9000\nttl = 3\nmaxlen = 8972";
     assert_eq!(read(all).to_string(), "id 7 on eth1, group 239.1.2.3 port 9000, ttl 3, maxlen 8972");
 }
 
 #[test]
-fn what_ipvs_cannot_do_is_said_with_its_place() {
+fn unsupported_settings_are_rejected() {
     for (lines, said) in [
         ("id = 0", "`id`: 0 is out of range: use 1 to 255"),
         ("group = \"10.0.0.1\"", "`group`: `10.0.0.1` is no multicast group like 224.0.0.81 or ff02::81"),

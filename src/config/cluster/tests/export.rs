@@ -25,7 +25,7 @@ fn ip(high: u8, low: u16) -> IpAddr {
 }
 
 fn rules() -> impl Strategy<Value = RuleSet> {
-    // No interface is called `lo`: that one is refused.
+    // Avoid `lo`, which is rejected.
     let vips = collection::btree_map(
         "[a-z0-9][a-z0-9._-]{0,12}",
         ("[a-km-z][a-z]{0,6}[0-9.@\\\\\"]{0,8}", 1usize..4, any::<bool>()),
@@ -41,7 +41,8 @@ fn rules() -> impl Strategy<Value = RuleSet> {
                     ip(1, next)
                 })
                 .collect();
-            // The second one is on an interface of its own: the others' names begin with a small letter.
+            // The second address gets its own interface. Generated names start in lower case, so
+            // `X1` is distinct.
             let elsewhere = addresses.iter().nth(1).map(|address| (*address, "X1".to_owned())).into_iter().collect();
             let on_quorum_loss = if release { OnQuorumLoss::Release } else { OnQuorumLoss::Fallback };
             let directors: Vec<NodeName> = (0..count).map(|n| format!("d{n}").parse().unwrap()).collect();
@@ -86,7 +87,7 @@ fn rules() -> impl Strategy<Value = RuleSet> {
             ranges.extend(gap.map(|gap| PortRange { first: first + ports + gap, last: first + ports + gap }));
             let listener = Listener::Ports(protocol, Ports::new(ranges));
             let has_one = listener.count() == 1;
-            // Only an agent knows of a process.
+            // A process check needs an agent.
             let needs_agents = check.iter().chain(&more).any(|check| check.kind.process().is_some());
             let own_checks = |name: &ServerName| -> Vec<Check> {
                 let connect = BTreeMap::from([(name.clone(), ip(9, 1))]);
@@ -97,7 +98,8 @@ fn rules() -> impl Strategy<Value = RuleSet> {
                 let name: ServerName = name.parse().unwrap();
                 let server = RealServer {
                     name: name.clone(),
-                    // What is on `lo` for one service is no way back for the answers of another one.
+                    // NAT servers get separate addresses, so that no VIP on `lo` breaks their
+                    // return path.
                     address: ip(if forward.translates() { 3 } else { 2 }, number),
                     node: agentless.then(|| "r1".parse().unwrap()),
                     port: (forward.translates() && !has_one).then_some(number),
@@ -192,7 +194,7 @@ fn method() -> impl Strategy<Value = ForwardMethod> {
 
 proptest! {
     #[test]
-    fn an_exported_rule_set_reads_back_as_itself(rules in rules()) {
+    fn export_round_trips(rules in rules()) {
         let text = to_toml(&rules);
         let read = parse("export", &text);
         prop_assert_eq!(read.as_ref(), Ok(&rules), "from:\n{}", text);
@@ -212,7 +214,7 @@ service = [{ name = "http", vip = "web", port = 80, check = { type = "http", sta
 }
 
 #[test]
-fn nothing_is_exported_as_nothing() {
+fn empty_rule_set_exports_as_empty_text() {
     assert_eq!(to_toml(&RuleSet::default()), "");
 }
 

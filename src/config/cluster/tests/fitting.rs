@@ -1,4 +1,4 @@
-//! What a service may ask of IPVS, and what it is told where IPVS cannot do it.
+//! Tests of services that IPVS cannot support.
 
 use super::problems;
 use crate::{
@@ -9,14 +9,14 @@ use std::net::Ipv4Addr;
 
 const GROUP: &str = "[[vip]]\nname = \"web\"\naddresses = [\"10.0.0.100\"]\ninterface = \"eth0\"\n";
 
-/// What is wrong with a service of these lines, without the place.
+/// The problems of a service with these lines, without positions.
 fn wrong(lines: &str) -> Vec<String> {
     let text = format!("{GROUP}[[service]]\nname = \"a\"\nvip = \"web\"\n{lines}");
     problems(&text).into_iter().map(|line| line.splitn(4, ':').nth(3).unwrap().trim().to_owned()).collect()
 }
 
 #[test]
-fn a_service_takes_packets_by_port_or_by_mark() {
+fn invalid_service_options_are_rejected() {
     for (lines, said) in [
         ("", "[[service]] needs `port`"),
         ("port = 0", "`port`: 0 is out of range: use 1 to 65535"),
@@ -96,7 +96,7 @@ fn a_service_takes_packets_by_port_or_by_mark() {
 }
 
 #[test]
-fn the_director_itself_may_be_a_sorry_server_and_no_server_of_a_pool() {
+fn loopback_is_allowed_only_as_sorry_server() {
     let service = format!("{GROUP}[[service]]\nname = \"a\"\nvip = \"web\"\nport = 80\n");
     let rules = parse("c.toml", &format!("{service}[service.sorry_server]\naddress = \"127.0.0.1\"\nport = 80\n")).unwrap();
     let sorry_server = &rules.services.values().next().unwrap().when_down.sorry_server;
@@ -107,7 +107,7 @@ fn the_director_itself_may_be_a_sorry_server_and_no_server_of_a_pool() {
 }
 
 #[test]
-fn a_server_is_reached_as_its_method_can() {
+fn server_keys_must_suit_the_forwarding_method() {
     let server = |service: &str, server: &str| {
         wrong(&format!("{service}\n[[service.server]]\nname = \"r1\"\naddress = \"10.0.0.21\"\n{server}"))
     };
@@ -147,7 +147,7 @@ fn a_server_is_reached_as_its_method_can() {
 }
 
 #[test]
-fn every_address_of_a_service_has_a_server_that_can_answer() {
+fn every_vip_needs_a_reachable_server() {
     let both = |servers: &str| {
         let text = format!(
             "[[vip]]\nname = \"v\"\naddresses = [\"10.0.0.100\", \"2001:db8::100\"]\ninterface = \"eth0\"\n[[service]]\nname = \"a\"\nvip = \"v\"\nport = 80\n{servers}"
@@ -165,7 +165,7 @@ fn every_address_of_a_service_has_a_server_that_can_answer() {
 }
 
 #[test]
-fn two_services_never_take_the_same_packets() {
+fn overlapping_services_are_rejected() {
     let second = "[[service]]\nname = \"b\"\nvip = \"web\"\n";
     assert_eq!(
         wrong(&format!("port = \"80-90\"\n{second}port = [1, 85]")),
@@ -177,7 +177,7 @@ fn two_services_never_take_the_same_packets() {
 }
 
 #[test]
-fn a_tunnel_leads_to_either_family_and_gre_to_an_address_has_checksums_or_not() {
+fn tunnels_cross_families_and_gre_checksums_agree() {
     let servers = |keys: &str, address: &str| {
         format!("forward = \"tun\"\n{keys}[[service.server]]\nname = \"r1\"\naddress = \"{address}\"\n")
     };
@@ -195,7 +195,7 @@ fn a_tunnel_leads_to_either_family_and_gre_to_an_address_has_checksums_or_not() 
 }
 
 #[test]
-fn answers_of_translated_services_have_a_way_back() {
+fn nat_servers_need_a_return_path() {
     let file = |addresses: &str, served: &str| {
         let server = "[[service.server]]\nname = \"r1\"\naddress = \"10.0.0.21\"\n";
         let text = format!(

@@ -1,11 +1,11 @@
-//! How much a cluster file may say, and that a large one is read and written.
+//! Tests of size limits and large files.
 
 use super::*;
 use crate::config::value::MAX_ADDRESSES;
 
 const VIP: &str = "[[vip]]\nname = \"web\"\naddresses = [\"10.0.0.100\", \"10.0.0.101\"]\ninterface = \"eth0\"\n";
 
-/// Services on two addresses, by turns.
+/// Services that alternate between two addresses.
 fn services(count: usize, servers: &str) -> String {
     let service = |n: usize| {
         let (address, port) = (100 + n % 2, 1 + n / 2 % 65535);
@@ -19,7 +19,7 @@ fn server(n: usize) -> String {
 }
 
 #[test]
-fn a_range_of_either_family_has_as_many_addresses_as_a_group_may_have() {
+fn address_ranges_are_bounded() {
     let file = |range: &str| format!("[[vip]]\nname = \"web\"\naddresses = [\"{range}\"]\ninterface = \"eth0\"\n");
     for (range, last) in [("10.0.0.100-10.0.0.163", "10.0.0.163"), ("2001:db8::fff0 - 2001:db8::1:2f", "2001:db8::1:2f")] {
         let rules = parse("c.toml", &file(range)).unwrap();
@@ -42,7 +42,7 @@ fn a_range_of_either_family_has_as_many_addresses_as_a_group_may_have() {
 }
 
 #[test]
-fn a_lease_has_no_room_for_many_addresses_without_anything_in_common() {
+fn scattered_addresses_overflow_a_lease_message() {
     let file = |count: u16| {
         let addresses: Vec<String> = (0..count).map(|n| format!("\"{:x}:db8::{n:x}\"", 0x2000 + 0x80 * n)).collect();
         format!("[[vip]]\nname = \"web\"\naddresses = [{}]\ninterface = \"eth0\"\n", addresses.join(", "))
@@ -53,7 +53,7 @@ fn a_lease_has_no_room_for_many_addresses_without_anything_in_common() {
 }
 
 #[test]
-fn too_many_services_or_bytes_are_refused_with_limit_and_number() {
+fn service_and_file_size_limits_are_reported() {
     let text = VIP.to_owned() + &services(MAX_SERVICES + 1, "");
     let lines = problems(&text);
     let line = 5 + 5 * MAX_SERVICES;
@@ -63,7 +63,7 @@ fn too_many_services_or_bytes_are_refused_with_limit_and_number() {
 }
 
 #[test]
-fn too_many_servers_with_a_check_or_destinations_are_refused_with_limit_and_number() {
+fn check_and_destination_limits_are_reported() {
     let servers: String = "[service.check]\ntype = \"tcp\"\n".to_owned() + &(1..=9).map(server).collect::<String>();
     let lines = problems(&(VIP.to_owned() + &services(MAX_CHECKED / 9 + 1, &servers)));
     assert!(lines.len() == 1 && lines[0].ends_with("there are 16389 servers with a check: 16384 at most"), "{lines:?}");
@@ -73,9 +73,9 @@ fn too_many_servers_with_a_check_or_destinations_are_refused_with_limit_and_numb
     assert!(lines.len() == 1 && lines[0].ends_with("1080000 with this service, 1048576 at most"), "{lines:?}");
 }
 
-/// A sixteenth of the largest file, since a build without optimisation takes a minute for all of it.
+/// Uses a sixteenth of the maximum size, which would take a minute in a debug build.
 #[test]
-fn a_large_file_is_written_as_it_was_read() {
+fn large_file_round_trips() {
     const PART: usize = 16;
     let text = VIP.to_owned() + &services(MAX_SERVICES / PART, &(1..=4).map(server).collect::<String>());
     let rules = parse("c.toml", &text).unwrap();

@@ -1,4 +1,4 @@
-//! Cluster files of people who have slipped: each is read or refused with a place, and nothing panics.
+//! Randomly mutated cluster files either parse or fail with a position, and never panic.
 
 use crate::config::cluster::parse;
 use rand::{Rng, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
@@ -7,10 +7,10 @@ const FILES: [(&str, &str); 4] = [
     ("cluster-small-web.toml", include_str!("../../../../examples/cluster-small-web.toml")),
     ("cluster-several-services.toml", include_str!("../../../../examples/cluster-several-services.toml")),
     ("cluster.toml", include_str!("../../../../cluster-tests/cluster.toml")),
-    ("all there is", ALL),
+    ("every construct", ALL),
 ];
 
-/// Every construct.
+/// A file that uses every construct.
 const ALL: &str = r#"
 [ipvs]
 tcp_timeout = "900s"
@@ -115,10 +115,10 @@ const WORDS: [&str; 16] = [
     "#",
 ];
 
-/// For each file at least. `PROPTEST_CASES` may ask for more: 10,000 take half a minute.
+/// Minimum per file. `PROPTEST_CASES` can raise it; 10,000 take half a minute.
 const SLIPS: usize = 1_000;
 
-/// One slip: of a line, of a character, or something that does not belong there.
+/// Deletes, duplicates or swaps a line, truncates the text, or inserts a token.
 fn slip(text: &mut String, random: &mut SmallRng) {
     let mut lines: Vec<&str> = text.lines().collect();
     let (one, other) = (random.random_range(0..lines.len()), random.random_range(0..lines.len()));
@@ -137,7 +137,7 @@ fn slip(text: &mut String, random: &mut SmallRng) {
         }
         3 => text.chars().take(random.random_range(1..=text.chars().count())).collect(),
         kind => {
-            let word = WORDS.choose(random).expect("there are some");
+            let word = WORDS.choose(random).expect("WORDS is not empty");
             let at = random.random_range(0..text.chars().count());
             let (before, after): (String, String) = (text.chars().take(at).collect(), text.chars().skip(at).collect());
             before + word + after.get(usize::from(kind == 4)..).unwrap_or(&after)
@@ -149,7 +149,7 @@ fn slip(text: &mut String, random: &mut SmallRng) {
 }
 
 #[test]
-fn every_slip_is_read_or_refused_with_its_place() {
+fn mutated_files_parse_or_fail_with_positions() {
     let mut random = SmallRng::seed_from_u64(11);
     let asked = std::env::var("PROPTEST_CASES").ok().and_then(|cases| cases.parse().ok());
     let slips = asked.unwrap_or(SLIPS).max(SLIPS);
@@ -167,6 +167,6 @@ fn every_slip_is_read_or_refused_with_its_place() {
             };
             assert!(!problems.list.is_empty() && problems.list.iter().all(placed), "{problems}\n{text}");
         }
-        assert!(refused > slips / 10, "{name}: only {refused} slips were refused");
+        assert!(refused > slips / 10, "{name}: only {refused} mutations were rejected");
     }
 }

@@ -1,4 +1,4 @@
-//! A group without an address: what it may say, and that no service is on it.
+//! Tests of VIP groups without addresses.
 
 use super::problems;
 use crate::{
@@ -9,7 +9,7 @@ use crate::{
 const CLOUD: &str = "[[vip]]\nname = \"cloud\"\naddresses = []\n";
 
 #[test]
-fn it_has_a_holder_by_lease_alone_and_is_written_as_it_is_read() {
+fn addressless_group_is_leased_and_round_trips() {
     let rules = parse("f", &format!("{CLOUD}prefer = [\"d1\"]\n")).unwrap();
     let written = to_toml(&rules);
     assert_eq!(written, format!("{CLOUD}prefer = [\"d1\"]\n"));
@@ -18,7 +18,7 @@ fn it_has_a_holder_by_lease_alone_and_is_written_as_it_is_read() {
 }
 
 #[test]
-fn what_needs_an_address_is_refused_and_so_is_a_group_that_says_nothing_of_any() {
+fn keys_that_need_an_address_are_rejected() {
     for (key, lines) in [
         ("interface", "interface = \"eth0\""),
         ("on_quorum_loss", "on_quorum_loss = \"fallback\""),

@@ -1,4 +1,4 @@
-//! A file is parsed in parts: it means what TOML says, and no shape of it takes unbounded memory.
+//! Parsing in parts preserves TOML semantics and bounds memory for any input.
 
 use super::*;
 

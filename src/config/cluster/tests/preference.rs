@@ -1,4 +1,4 @@
-//! What `[[vip]]` may say of its directors, and that it is written as it is read.
+//! Tests of VIP group placement keys.
 
 use super::problems;
 use crate::{
@@ -19,7 +19,7 @@ fn read(lines: &str) -> Preference {
 }
 
 #[test]
-fn the_order_and_the_delay_are_read_and_written_again() {
+fn preference_and_delay_round_trip() {
     assert_eq!(read(""), Preference::default());
     let all = read("prefer = [\"d2\", \"d1\"]\nonly = [\"d3\", \"d1\", \"d2\"]\npreempt = true\npreempt_delay = \"5m\"");
     let rank = |node: &str| all.rank(&node.parse().unwrap());
@@ -33,7 +33,7 @@ fn the_order_and_the_delay_are_read_and_written_again() {
 }
 
 #[test]
-fn what_means_nothing_is_said_with_what_to_do() {
+fn ineffective_placement_keys_are_rejected() {
     for (lines, said) in [
         ("prefer = []", "5:10: `prefer`: name at least one director, or leave it out"),
         ("only = [\"d1\", \"d1\"]", "5:15: `only`: d1 is there twice"),
@@ -57,7 +57,7 @@ fn what_means_nothing_is_said_with_what_to_do() {
 }
 
 #[test]
-fn groups_spread_by_themselves_where_the_file_says_when() {
+fn rebalance_round_trips() {
     let rebalance = |lines: &str| {
         let rules = parse("f", &format!("{}{lines}", file(""))).unwrap();
         assert_eq!(parse("f", &to_toml(&rules)).ok().as_ref(), Some(&rules));

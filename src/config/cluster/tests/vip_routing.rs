@@ -1,4 +1,4 @@
-//! `[[vip.route]]` and `[[vip.rule]]`.
+//! Tests of `[[vip.route]]` and `[[vip.rule]]`.
 
 use crate::config::cluster::{parse, to_toml};
 
@@ -10,7 +10,7 @@ fn refused(lines: &str) -> Vec<String> {
 }
 
 #[test]
-fn routes_and_rules_read_back_as_they_were_written() {
+fn routes_and_rules_round_trip() {
     let lines = "[[vip.route]]\nto = \"default\"\nvia = \"10.0.0.1\"\n[[vip.route]]\nto = \"2001:db8:1::/48\"\ninterface = \"eth1\"\nmetric = 5\n[[vip.route]]\nto = \"10.2.0.0/16\"\nsource = \"10.0.0.101\"\n[[vip.rule]]\ntable = 100\n[[vip.rule]]\nto = \"10.3.0.0/16\"\ntable = 1000\npriority = 9\n";
     let rules = parse("c", &format!("{GROUP}{lines}")).unwrap();
     let said: Vec<String> = rules.vips.values().map(|vip| vip.routing.to_string()).collect();
@@ -20,7 +20,7 @@ fn routes_and_rules_read_back_as_they_were_written() {
 }
 
 #[test]
-fn what_would_not_end_with_the_vip_or_lead_nowhere_is_refused() {
+fn invalid_routes_and_rules_are_rejected() {
     for (lines, said) in [
         ("to = \"10.2.0.1/16\"", "c:6:6: `to`: 10.2.0.1/16 has bits of a machine in it: write 10.2.0.0/16"),
         (
@@ -45,7 +45,7 @@ fn what_would_not_end_with_the_vip_or_lead_nowhere_is_refused() {
 }
 
 #[test]
-fn a_route_has_the_address_that_is_written_first_and_may_lead_to_a_link_local_one() {
+fn route_source_defaults_to_the_first_address() {
     let group = "[[vip]]\nname = \"web\"\naddresses = [\"2001:db8::9\", \"2001:db8::1\"]\ninterface = \"eth0\"\n";
     let rules = parse("c", &format!("{group}[[vip.route]]\nto = \"::/0\"\nvia = \"fe80::1\"\n")).unwrap();
     let said: Vec<String> = rules.vips.values().map(|vip| vip.routing.to_string()).collect();
@@ -53,7 +53,7 @@ fn a_route_has_the_address_that_is_written_first_and_may_lead_to_a_link_local_on
 }
 
 #[test]
-fn two_groups_do_not_share_a_route_of_ipv6() {
+fn groups_cannot_share_an_ipv6_route() {
     let route = "[[vip.route]]\nto = \"::/0\"\nvia = \"fe80::1\"\n";
     let other = "[[vip]]\nname = \"six\"\naddresses = [\"2001:db8::6\"]\ninterface = \"eth0\"\n";
     let said = "c:13:6: there is such a route to ::/0 already (line 6): give it a `metric` of its own";

@@ -1,4 +1,4 @@
-//! What `[vip.vrrp]` may say, and that it is written as it is read.
+//! Tests of `[vip.vrrp]`.
 
 use super::problems;
 use crate::{
@@ -24,12 +24,12 @@ fn read(addresses: &str, lines: &str) -> VrrpInstance {
 }
 
 #[test]
-fn an_id_is_all_that_it_needs_and_the_rest_is_as_keepalived_has_it() {
+fn only_vrid_is_required() {
     assert_eq!(read("\"10.0.0.100\"", "vrid = 51"), VrrpInstance::new(51));
 }
 
 #[test]
-fn everything_that_it_says_is_written_again() {
+fn all_keys_round_trip() {
     let all = "vrid = 1\nversion = 2\npassword = \"s\\\"cret\"\ninterval = \"255s\"\npriorities = { d1 = 254, \"d.2\" = 1 }\n\
                preempt = false\npreempt_delay = \"1000s\"\npeers = [\"10.0.0.12\"]\nvirtual_mac = true";
     let instance = read("\"10.0.0.100\", \"10.1.0.1 dev eth1\"", all);
@@ -45,7 +45,7 @@ fn everything_that_it_says_is_written_again() {
 }
 
 #[test]
-fn addresses_that_are_not_advertised_may_be_of_the_other_family_and_none_has_all_advertised() {
+fn excluded_may_mix_families_or_be_empty() {
     let addresses = "\"10.0.0.100-10.0.0.102\", \"2001:db8::100\", \"10.1.0.1 dev eth1\"";
     let excluded = read(addresses, "vrid = 1\nexcluded = [\"10.0.0.101-10.0.0.102\", \"2001:db8::100\"]").excluded.unwrap();
     assert_eq!(excluded, ["10.0.0.101", "10.0.0.102", "2001:db8::100"].map(|address| address.parse().unwrap()).into());
@@ -53,7 +53,7 @@ fn addresses_that_are_not_advertised_may_be_of_the_other_family_and_none_has_all
 }
 
 #[test]
-fn over_ipv6_the_first_address_is_the_link_local_one_if_there_is_one() {
+fn ipv6_advertises_link_local_first() {
     let list = |lines: &str| {
         let rules = parse("f", &file("\"2001:db8::100\", \"2001:db8::99\"", lines)).unwrap();
         advertised(rules.vips.values().next().unwrap()).iter().map(ToString::to_string).collect::<Vec<_>>()
@@ -63,7 +63,7 @@ fn over_ipv6_the_first_address_is_the_link_local_one_if_there_is_one() {
 }
 
 #[test]
-fn a_group_has_more_addresses_than_by_a_lease_most_of_which_are_not_advertised() {
+fn vrrp_groups_allow_more_addresses() {
     let lines = "vrid = 1\nexcluded = [\"10.0.1.1-10.0.1.255\"]";
     assert_eq!(read("\"10.0.0.100\", \"10.0.1.1-10.0.1.255\"", lines).excluded.unwrap().len(), 255);
     let said = said_of("\"10.0.0.100-10.0.0.101\", \"10.0.1.1-10.0.1.255\"", lines);
@@ -74,7 +74,7 @@ fn a_group_has_more_addresses_than_by_a_lease_most_of_which_are_not_advertised()
 }
 
 #[test]
-fn advertisements_are_signed_by_the_words_of_keepalived() {
+fn auth_hmac_follows_keepalived() {
     let hmac = |lines: &str| read("\"10.0.0.100\"", &format!("vrid = 51\n{lines}")).hmac.unwrap();
     let (first, second) = (VrrpKey::new((0..32).collect()).unwrap(), VrrpKey::new(TEXT.into()).unwrap());
     let (mode, time_window) = (VrrpHmacMode::Enforce, Some(Duration::from_secs(5)));
@@ -94,7 +94,7 @@ fn advertisements_are_signed_by_the_words_of_keepalived() {
 }
 
 #[test]
-fn what_is_wrong_with_signing_is_said_without_the_key() {
+fn auth_hmac_errors_never_show_the_key() {
     let one = format!("keys = {{ 1 = \"{HEX}\" }}");
     let with = |line: &str| format!("{one}\n{line}");
     for (lines, said) in [
@@ -138,13 +138,13 @@ fn what_is_wrong_with_signing_is_said_without_the_key() {
     assert_eq!(said_of("\"10.0.0.100\"", &both), ["[vip.vrrp.auth_hmac] takes the place of `password`: leave one of them off"]);
 }
 
-/// The messages without their places.
+/// The error messages, without positions.
 fn said_of(addresses: &str, lines: &str) -> Vec<String> {
     problems(&file(addresses, lines)).iter().map(|line| line.splitn(4, ':').nth(3).unwrap().trim().to_owned()).collect()
 }
 
 #[test]
-fn what_vrrp_cannot_do_is_said_with_what_to_do() {
+fn invalid_vrrp_settings_are_rejected() {
     let one = "\"10.0.0.100\"";
     for (addresses, lines, said) in [
         (one, "", "[vip.vrrp] needs `vrid`"),
@@ -205,7 +205,7 @@ fn what_vrrp_cannot_do_is_said_with_what_to_do() {
 }
 
 #[test]
-fn groups_that_move_together_have_the_same_priorities_and_are_more_than_one() {
+fn sync_groups_need_a_partner_and_equal_priorities() {
     let one = file("\"10.0.0.100\"", "vrid = 7\nsync = \"pair\"\npriorities = { d1 = 200 }");
     let other = file("\"10.0.0.101\"", "vrid = 8\nsync = \"pair\"\npriorities = { d1 = 200 }").replace("web", "db");
     let rules = parse("f", &(one.clone() + &other)).unwrap_or_else(|problems| panic!("{:?}", problems.lines()));
@@ -222,7 +222,7 @@ fn groups_that_move_together_have_the_same_priorities_and_are_more_than_one() {
 }
 
 #[test]
-fn who_owns_the_addresses_does_not_move_together_with_others() {
+fn address_owner_cannot_be_in_a_sync_group() {
     let one = file("\"10.0.0.100\"", "vrid = 7\nsync = \"pair\"\npriorities = { d1 = 255 }");
     let found = problems(&(one.clone() + &one.replace("vrid = 7", "vrid = 8").replace("web", "db").replace(".100", ".101")));
     let said = "`priorities`: who has 255 waits for no other group, as `sync` wants it: use 254 at most";
@@ -230,7 +230,7 @@ fn who_owns_the_addresses_does_not_move_together_with_others() {
 }
 
 #[test]
-fn an_id_is_one_groups_and_a_lease_has_no_part_in_it() {
+fn duplicate_vrid_and_lease_keys_are_rejected() {
     let two = file("\"10.0.0.100\"", "vrid = 7") + &file("\"10.0.0.101\"", "vrid = 7").replace("web", "db");
     let found = problems(&two);
     assert!(
