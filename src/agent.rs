@@ -1,6 +1,7 @@
-//! The worker from start to stop: signals, the admin API, and a member while the node is in a cluster.
+//! Runs the worker process: signals, the admin API, and cluster membership.
 //!
-//! A worker serves the admin API from start to stop. While its node is a member of a cluster it also runs one `member::Member`.
+//! The worker serves the admin API for its whole lifetime. While the node belongs to a cluster, it
+//! also runs one `Member`.
 
 mod admin;
 mod answering;
@@ -75,45 +76,43 @@ use tokio_util::sync::CancellationToken;
 pub use waiting::Reread;
 use waiting::{Next, NotStarted, Waiting};
 
-/// Orders that come from the API: it runs changes one at a time, so one waits at the most.
+/// Capacity of the API request queue. The API runs one change at a time, so at most one waits.
 const ORDERS: usize = 1;
 
-/// Why a worker ends by itself. The guard starts it again.
+/// A fatal worker error. The guard restarts the worker.
 #[derive(Debug, thiserror::Error)]
 pub enum AgentError {
-    /// A guard that would not be understood.
+    /// The guard's protocol version is incompatible.
     #[error(transparent)]
     OtherBuild(#[from] OtherBuild),
-    /// No guard to speak with.
+    /// The channel to the guard is unavailable.
     #[error(transparent)]
     Channel(#[from] ChannelError),
-    /// No script runner to speak with, though there should be one.
+    /// Scripts are configured, but the channel to the script runner is unavailable.
     #[error(transparent)]
     Runner(#[from] RunnerChannelError),
-    /// The API's socket.
+    /// The API socket cannot be bound.
     #[error(transparent)]
     Api(#[from] api::BindError),
-    /// Signals cannot be had.
-    #[error("cannot listen for signals")]
+    #[error("cannot install signal handlers")]
     Signals(#[source] std::io::Error),
-    /// A task that serves the worker as a whole ended.
+    /// A process-wide task ended.
     #[error(transparent)]
     Task(#[from] TaskFault),
-    /// The member cannot start, and no attempt of this process would change that.
+    /// The member cannot start, and retrying in this process would not help.
     #[error(transparent)]
     NotStarted(#[from] NotStarted),
-    /// The member did not go on.
+    /// The running member failed.
     #[error(transparent)]
     Member(#[from] MemberError),
 }
 
-/// Runs the worker until its guard, or a signal, tells it to stop. `reread` reads agent.toml again.
+/// Runs the worker until the guard or a signal stops it. `reread` reloads agent.toml.
 ///
-/// # Errors
-/// Whatever it cannot go on with.
+/// All tasks share one thread: with two, the threads woke each other for every datagram.
 pub async fn run(config: AgentConfig, reread: Reread) -> Result<(), AgentError> {
     let guard_version = guard_version()?;
-    // Before the guard hears from this worker, and says that the node can be spoken with.
+    // Bind first: once the guard receives a message from this worker, it reports the node as ready.
     let listener = api::AdminListener::bind(&config.socket)?;
     let tasks = Tasks::default();
     let guard = GuardChannel::from_inherited(&tasks)?;
@@ -136,7 +135,7 @@ pub async fn run(config: AgentConfig, reread: Reread) -> Result<(), AgentError> 
     let life = Life { config, build, guard, scripts, remote, withdrawn, orders: orders_in, stop: stop.clone() };
     let living = life.live(stage, reread);
     tokio::pin!(living);
-    // Cancel-safe: what lives goes on below, and a fault stays.
+    // Cancel-safe: the lifecycle future is awaited again below, and a fault is not consumed.
     let ended = tokio::select! {
         ended = &mut living => ended,
         fault = tasks.failed() => {
@@ -145,27 +144,27 @@ pub async fn run(config: AgentConfig, reread: Reread) -> Result<(), AgentError> 
         }
     };
     stop.cancel();
-    // The server has deadlines of its own for what is under way.
+    // The server enforces its own deadlines on requests in flight.
     let _ = serving.await;
     ended
 }
 
-/// What a worker lives with.
+/// The resources of one worker process.
 struct Life {
     config: Arc<AgentConfig>,
     build: BuildFacts,
     guard: GuardChannel,
     scripts: ScriptRunner,
     remote: Remote,
-    /// An administrator has taken this node out of service: until its guard is restarted, or it leaves its cluster.
+    /// True while an administrator has withdrawn this node. Reset by a guard restart or by `leave`.
     withdrawn: watch::Sender<bool>,
     orders: mpsc::Receiver<Order>,
     stop: CancellationToken,
 }
 
 impl Life {
-    /// Outside of a cluster, then inside one, then outside again after `leave`. What keeps a member from starting is waited for: the API
-    /// says what it is meanwhile.
+    /// Alternates between being outside a cluster and being a member. If the member cannot start,
+    /// retries while the API reports the reason.
     async fn live(mut self, stage: watch::Sender<Stage>, reread: Reread) -> Result<(), AgentError> {
         let (config, stop) = (self.config.clone(), self.stop.clone());
         let mut waiting = Waiting::new(&config, &reread, &stage, &stop);
@@ -196,14 +195,15 @@ impl Life {
                 Ended::Left { reply, answer } => {
                     tracing::info!(node = %self.config.node, "left the cluster");
                     self.withdrawn.send_replace(false);
-                    // The API may have given up meanwhile; what was done is done.
+                    // The API caller may have timed out; the node has left regardless.
                     let _ = reply.send(answer);
                 }
             }
         }
     }
 
-    /// One attempt; `None` when told to stop while in no cluster. Who had this node enter one is left in `entered`.
+    /// Tries once to start the member. Returns `None` if stopped while outside a cluster. A pending
+    /// `init` or `join` reply is left in `entered`.
     async fn start(
         &mut self,
         stage: &watch::Sender<Stage>,
@@ -226,13 +226,14 @@ impl Life {
         if !is_here(config.address.ip()) {
             return Err(NotStarted::Address(config.address.ip()));
         }
-        tracing::debug!(node = %config.node, id = %identity.node_id, cluster = identity.cluster_id, "member of a cluster");
+        tracing::debug!(node = %config.node, id = %identity.node_id, cluster = identity.cluster_id, "starting as a cluster member");
         let who = (identity, self.build.clone());
         Ok(Some(Member::start(config.clone(), who, &mut self.guard, &self.scripts, &self.remote, &self.withdrawn).await?))
     }
 }
 
-/// A guard of another version does not say which levels it supports, so it holds the node at the first.
+/// A guard of another version does not report its supported levels, so it pins the node to the
+/// first.
 fn build_facts(guard_version: &str) -> BuildFacts {
     let old_guard = (guard_version != build::version()).then(|| guard_version.to_owned());
     let max_level = if old_guard.is_some() { Level::FIRST } else { Level::MAX };
@@ -253,11 +254,11 @@ fn stop_on_signals(tasks: &Tasks, stop: CancellationToken) -> Result<(), AgentEr
     Ok(())
 }
 
-/// The guard passes on what it is sent; a worker that is sent it itself does the same.
+/// Handles a SIGHUP sent directly to the worker like one that the guard forwards.
 fn reload_on_signals(tasks: &Tasks, reload: Arc<Notify>, stop: CancellationToken) -> Result<(), AgentError> {
     let mut hang_up = signal(SignalKind::hangup()).map_err(AgentError::Signals)?;
     tasks.spawn("reload signals", &stop.clone(), async move {
-        // Cancel-safe: a signal that is not taken is of no use to a worker that stops.
+        // Cancel-safe: a stopping worker has no use for a pending signal.
         while let Some(Some(())) = stop.run_until_cancelled(hang_up.recv()).await {
             reload.notify_one();
         }

@@ -1,4 +1,4 @@
-//! Entry point: arguments in, exit code out.
+//! The entry point: dispatches to the guard, the worker, the script runner or a CLI command.
 
 use anyhow::Context;
 use clap::Parser;
@@ -30,32 +30,33 @@ fn main() -> ExitCode {
     }
 }
 
-/// The guard process. `arguments` are those to start this same program with as another of the agent's processes.
+/// Runs the guard process. `arguments` builds the command line of a child process.
 fn start_guard(config: AgentConfig, arguments: impl Fn(&str) -> Vec<OsString>) -> anyhow::Result<()> {
-    let program = std::env::current_exe().context("cannot find this program's own file")?;
+    let program = std::env::current_exe().context("cannot find the path of this executable")?;
     let listen = guard_addr(config.address);
     std::fs::create_dir_all(&config.data_dir)
-        .with_context(|| format!("cannot make the data directory {}", config.data_dir.display()))?;
+        .with_context(|| format!("cannot create the data directory {}", config.data_dir.display()))?;
     let runner = RunnerCommand { program: program.clone(), args: arguments("script-runner") };
     let worker = WorkerCommand { program, args: arguments("worker"), runner: None };
     let runner = config.scripts.map(|_| runner);
     Ok(guard::run(GuardOptions { listen, data_dir: config.data_dir, worker, runner })?)
 }
 
-/// The worker process.
+/// Runs the worker process.
 fn start_worker(config: AgentConfig, args: &Args) -> anyhow::Result<()> {
-    // Before there are threads: each has rights of its own.
+    // Drop capabilities before any thread starts, since they are per thread.
     give_up(&AGENT, &[])?;
     allow_many_files();
     memory::give_back_heap();
-    // One thread: a worker mostly waits, and two would wake each other for every datagram. What waits for the disk has threads of its own.
+    // One thread: the worker mostly waits, and two would wake each other for every datagram. Disk
+    // I/O has its own threads.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let (path, socket) = (args.config_path(), args.socket.clone());
     let reread: agent::Reread = Box::new(move || with_socket(load_agent(&path), socket.as_deref()).ok());
     Ok(runtime.context("cannot start the runtime")?.block_on(agent::run(config, reread))?)
 }
 
-/// `--socket` counts where it is given.
+/// Applies `--socket`, if given.
 fn with_socket(loaded: Result<AgentConfig, LoadError>, socket: Option<&Path>) -> Result<AgentConfig, LoadError> {
     let mut config = loaded?;
     if let Some(socket) = socket {
@@ -64,13 +65,15 @@ fn with_socket(loaded: Result<AgentConfig, LoadError>, socket: Option<&Path>) ->
     Ok(config)
 }
 
-/// Has `systemctl status` say why the agent does not run. The unit does not start it again for this: a file becomes right by a person only.
+/// Shows the failure in `systemctl status`. The unit does not restart for this, since only an
+/// operator can fix the file.
 fn tell_service_manager(failure: &CommandFailure) {
     let lines: Vec<&str> = failure.lines.iter().take(2).filter_map(|detail| detail.lines().next()).collect();
     ServiceManager::from_environment().tell(&[Word::Status(lines.join(": "))]);
 }
 
-/// Loads the configuration, starts the log, runs one of the agent's processes, and logs how it ended.
+/// Loads the configuration, starts logging, runs one of the agent's processes, and logs its
+/// failure.
 fn ended(args: &Args, log: &LogArgs, process: impl FnOnce(AgentConfig) -> anyhow::Result<()>) -> ExitCode {
     let config = match with_socket(load_agent(&args.config_path()), args.socket.as_deref()) {
         Ok(config) => config,
@@ -84,7 +87,7 @@ fn ended(args: &Args, log: &LogArgs, process: impl FnOnce(AgentConfig) -> anyhow
     match process(config) {
         Ok(()) => Exit::Ok.into(),
         Err(error) => {
-            tracing::error!(error = with_sources(error.as_ref()), "agent ends");
+            tracing::error!(error = with_sources(error.as_ref()), "agent failed");
             match error.downcast_ref() {
                 Some(AgentError::OtherBuild(_)) => ExitCode::from(guard::OtherBuild::EXIT),
                 Some(_) | None => Exit::Failed.into(),

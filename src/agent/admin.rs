@@ -1,4 +1,5 @@
-//! The admin protocol as this agent answers it: reads at once, changes by Raft, membership by the worker's main loop.
+//! Implements the admin API. Reads are answered locally, changes go through Raft, and membership
+//! requests go to the worker's main loop.
 
 use super::{
     answering::answering,
@@ -44,29 +45,29 @@ use tokio::{
 };
 use zeroize::Zeroizing;
 
-/// The agent as the API sees it.
+/// The admin API's backend.
 pub struct Agent {
     config: Arc<AgentConfig>,
     seen: Seen,
     orders: mpsc::Sender<Order>,
-    /// By code, the start times of the problems that last as long as this worker.
+    /// Start times, by condition code, of the problems that last as long as this worker.
     first_seen: Mutex<BTreeMap<&'static str, u64>>,
 }
 
-/// What the API sees of the worker's life.
+/// The worker state that the admin API reads.
 pub struct Seen {
-    /// The version of the guard that has started this worker.
+    /// The version of the guard that started this worker.
     pub guard_version: String,
-    /// Has the running member, if this node is one.
+    /// Holds the running member, if any.
     pub stage: watch::Receiver<Stage>,
-    /// An administrator has taken this node out of service.
+    /// True while an administrator has withdrawn this node.
     pub withdrawn: watch::Receiver<bool>,
-    /// Why this node's kernel does not stop VIPs at the end of their leases, if it does not.
+    /// The reason why the kernel cannot fence VIPs at lease expiry, if any.
     pub no_fence: watch::Receiver<Option<String>>,
 }
 
 impl Agent {
-    /// `orders` go to the worker's main loop.
+    /// `orders` leads to the worker's main loop.
     pub fn new(config: Arc<AgentConfig>, seen: Seen, orders: mpsc::Sender<Order>) -> Self {
         Self { config, seen, orders, first_seen: Mutex::default() }
     }
@@ -75,7 +76,7 @@ impl Agent {
         self.seen.stage.borrow().member()
     }
 
-    /// Directors administer the cluster: a real server that was broken into should not.
+    /// Only directors may change the cluster, so that a compromised real server cannot.
     fn director(&self) -> Result<Arc<Member>, AdminError> {
         let member = self.member()?;
         security::must_be_director(&member.state(), &self.config.node)?;
@@ -100,7 +101,7 @@ impl From<Committed> for ApplyOutcome {
 impl RulesAdmin for Agent {
     async fn status(&self, service: Option<ServiceName>) -> Status {
         let mut status = match self.member() {
-            // Of a quarter of a million servers it takes long enough to hold up other tasks.
+            // With 250,000 servers this takes long enough to stall other tasks.
             Ok(member) => match spawn_blocking(move || member.status(service.as_ref())).await {
                 Ok(status) => status,
                 Err(panicked) => Status::without_member(self.config.node.clone(), &AdminError::Internal(panicked.to_string())),
@@ -140,7 +141,7 @@ impl RulesAdmin for Agent {
         let member = self.member()?;
         let (state, view) = (member.state(), member.view());
         if state.level < Level::MAX {
-            // So `plan` refuses what `apply` would.
+            // Makes `plan` reject whatever `apply` would reject.
             codec::write_at(rules, state.level, &mut std::io::sink()).map_err(|error| refused(error.into()))?;
         }
         let mut found = warnings(rules, &state, &view);
@@ -153,11 +154,11 @@ impl RulesAdmin for Agent {
         let member = self.director()?;
         let state = member.state();
         if base.is_none_or(|base| base == state.revision) {
-            // What every node is sent, and has to look at, is what changes.
+            // Propose only the difference, since every node receives and processes the entry.
             let edit = RulesEdit::between(&state.rules, &rules);
             let change = Command::Edit { base_revision: state.revision, edit };
             match member.raft().propose_and_see(change, CHANGE_DEADLINE).await {
-                // The rules changed meanwhile: whoever names no revision means whatever there is.
+                // The configuration changed meanwhile. Without a base revision, overwrite it.
                 Err(ProposeError::Refused(CommandRefusal::Stale { .. })) if base.is_none() => {}
                 made => return made.map(ApplyOutcome::from).map_err(refused),
             }
@@ -183,7 +184,7 @@ impl VipsAdmin for Agent {
         switchover_task::switch_over(&*self.director()?, request).await
     }
 
-    /// Like `leave`, every member may ask that for itself.
+    /// As with `leave`, any member may request this for itself.
     async fn maintain_node(&self, request: NodeMaintenanceRequest) -> Result<NodeMaintenanceAnswer, AdminError> {
         let me = &self.config.node;
         let is_own = request.node.as_ref().is_none_or(|node| node == me);
@@ -228,7 +229,7 @@ impl MembersAdmin for Agent {
     async fn allow_node(&self, name: NodeName) -> Result<(), AdminError> {
         let allowed = Command::Security(SecurityChange::NodeAllowed(name.clone()));
         self.director()?.change(allowed).await?;
-        tracing::info!(node = %name, "removed node allowed back by an administrator");
+        tracing::info!(node = %name, "administrator allowed a removed node to rejoin");
         Ok(())
     }
 
@@ -253,11 +254,11 @@ impl LifecycleAdmin for Agent {
         let (level, changed) = (status.max_level, status.level < status.max_level);
         let blockers: Vec<&str> = status.blockers().collect();
         if !blockers.is_empty() {
-            return Err(AdminError::Refused(format!("the upgrade cannot be finished yet: {}", blockers.join("; "))));
+            return Err(AdminError::Refused(format!("cannot finish the upgrade yet: {}", blockers.join("; "))));
         }
         if changed {
             member.change(Command::RaiseLevel(level)).await?;
-            tracing::info!(%level, "upgrade finished by an administrator");
+            tracing::info!(%level, "administrator finished the upgrade");
         }
         Ok(FinishAnswer { level, changed })
     }
@@ -299,7 +300,7 @@ impl MachinesAdmin for Agent {
         Ok(states.collect())
     }
 
-    /// Every member may ask that for itself.
+    /// Any member may request this for itself.
     async fn zero_counters(&self, request: ZeroRequest) -> Result<Vec<NodeZeroed>, AdminError> {
         let is_own = request.node.as_ref() == Some(&self.config.node);
         let member = if is_own { self.member()? } else { self.director()? };

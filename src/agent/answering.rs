@@ -1,4 +1,4 @@
-//! Asks the LAN of this director for VIPs that are new in a rule set: a machine that is no member may have one of them.
+//! Probes this director's LAN for newly configured VIPs, which a non-member may already use.
 
 use crate::{
     gossip::ClusterView,
@@ -11,10 +11,11 @@ use std::{
     net::IpAddr,
 };
 
-/// Most addresses that are asked for at a time; whoever adds more VIPs at once is not told of all.
+/// Maximum number of addresses probed per request. Further new VIPs are not checked.
 const MOST: usize = 64;
 
-/// Those of the new VIPs that somebody answers for. Takes half a second if there are any, and nothing if not. What is in `found` already is not asked for.
+/// Returns a warning for each new VIP that some host answers for. Takes half a second if there are
+/// new VIPs. Skips addresses that `found` already covers.
 pub async fn answering(
     me: &NodeName,
     rules: &RuleSet,
@@ -30,14 +31,14 @@ pub async fn answering(
                 let (vip, hardware_address, seen_by) = (wanted.get(&address)?.clone(), macs.first()?.to_string(), me.clone());
                 Some(Warning::VipAnswers { vip, address, hardware_address, interface: interface.clone(), seen_by })
             })),
-            // Nothing was learnt, and nothing is claimed.
-            Err(error) => tracing::debug!(interface, %error, "cannot ask the lan for vips"),
+            // The probe failed, so there is nothing to warn about.
+            Err(error) => tracing::debug!(interface, %error, "cannot probe the LAN for new VIPs"),
         }
     }
     warnings
 }
 
-/// By the interface that they would go on here.
+/// The new VIPs, grouped by the local interface that would carry them.
 fn new_vips(
     me: &NodeName,
     rules: &RuleSet,
@@ -74,7 +75,7 @@ mod tests {
     };
 
     #[test]
-    fn a_director_asks_for_new_vips_on_the_interface_that_it_has_for_them() {
+    fn director_probes_new_vips_on_its_interfaces() {
         let (state, mut rules) = (cluster(), web());
         let v6: IpAddr = "2001:db8::100".parse().unwrap();
         rules.vips.insert(name("six"), crate::model::VipGroup { addresses: [v6].into(), ..vip("six", 103) });
@@ -87,12 +88,12 @@ mod tests {
         let taken = Warning::VipIsAHostsAddress { vip: name("host"), address: host(21), node: name("r1") };
         let asked = |me: &str| new_vips(&name(me), &rules, &state, &view, std::slice::from_ref(&taken));
         assert_eq!(asked("d1"), [("eth0".to_owned(), [(host(101), name("new")), (v6, name("six"))].into())].into());
-        assert_eq!(asked("r1"), BTreeMap::new(), "it is no director");
-        assert_eq!(asked("d2"), BTreeMap::new(), "it has not looked at its interfaces yet");
+        assert_eq!(asked("r1"), BTreeMap::new(), "r1 is not a director");
+        assert_eq!(asked("d2"), BTreeMap::new(), "d2 has not listed its interfaces yet");
     }
 
     #[tokio::test]
-    async fn where_nothing_is_new_nobody_is_asked() {
+    async fn no_new_vips_means_no_probes() {
         let (state, view) = (cluster(), ClusterView::default());
         assert_eq!(answering(&name("d1"), &web(), &state, &view, &[]).await, []);
     }

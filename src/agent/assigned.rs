@@ -1,4 +1,5 @@
-//! What this node observes, worked out anew only when the rules, the members or who is heard have changed.
+//! Caches this node's health check assignments until the configuration, membership or reachability
+//! changes.
 
 use crate::{
     health::{self, Assignments},
@@ -8,7 +9,7 @@ use crate::{
 };
 use std::sync::Arc;
 
-/// The last answer, and what it was made from.
+/// The current assignments and the observer sets they were derived from.
 #[derive(Default)]
 pub struct Assigned {
     from: Arc<TargetObservers>,
@@ -17,10 +18,11 @@ pub struct Assigned {
 }
 
 impl Assigned {
-    /// See [`health::assignments`]. As long as they are equal the answer is the same one.
+    /// Returns the result of `health::assignments`, as the same `Arc` for as long as it is
+    /// unchanged.
     ///
-    /// `observers`: those of this state and these witnesses, by way of [`KnownObservers`](verdict::KnownObservers). They are the same `Arc` until the rules, the
-    /// members or the witnesses change, and nothing else matters here: a new verdict costs nothing.
+    /// `observers` must come from the observer cache for this state and pool. That `Arc` changes
+    /// only with the configuration, the members or the pool, so a new verdict costs nothing here.
     pub fn to(
         &mut self,
         me: &NodeName,
@@ -46,12 +48,12 @@ impl Assigned {
         &self.assignments
     }
 
-    /// The last answer.
+    /// The most recent assignments.
     pub fn assignments(&self) -> &Assignments {
         &self.assignments
     }
 
-    /// How many members observe one target at most, as of the last answer.
+    /// The largest number of observers of any target, as of the last update.
     pub fn most_observers(&self) -> usize {
         self.most_observers
     }
@@ -69,7 +71,7 @@ mod tests {
         verdict::{KnownObservers, observers_of_targets},
     };
 
-    /// With the observers remembered as they are for all tasks of a node.
+    /// Combines the cache with the observer cache, as the node's tasks do.
     #[derive(Default)]
     struct Remembered {
         known: KnownObservers,
@@ -89,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_worked_out_is_what_would_be_and_stays_the_same_one_while_it_is_equal() {
+    fn cache_matches_fresh_result_and_reuses_arc() {
         let mut former = cluster();
         let mut now = former.clone();
         now.revision += 1;
@@ -102,15 +104,15 @@ mod tests {
         for (state, live) in [(&former, &all), (&former, &all), (&now, &all), (&now, &some), (&former, &some), (&now, &all)] {
             let assigned = remembered.to("d1", state, live);
             assert_eq!(*assigned, health::assignments(&name("d1"), state, &observers_of_targets(state, live)));
-            assert_eq!(assigned.len(), 2, "d1 observes both servers");
+            assert_eq!(assigned.len(), 2, "d1 checks both servers");
         }
         let first = remembered.to("d1", &former, &all);
-        assert!(Arc::ptr_eq(&first, &remembered.to("d1", &heavier, &all)), "a weight is not observed");
+        assert!(Arc::ptr_eq(&first, &remembered.to("d1", &heavier, &all)), "a weight change does not affect checks");
         assert!(!Arc::ptr_eq(&first, &remembered.to("d1", &now, &all)));
     }
 
     #[test]
-    fn members_that_come_go_or_change_their_roles_renew_it_and_verdicts_do_not() {
+    fn membership_changes_invalidate_but_verdicts_do_not() {
         let (mut state, mut remembered) = (cluster(), Remembered::default());
         let mut former = remembered.to("r2", &state, &all_heard(&state));
         for change in [
@@ -125,13 +127,14 @@ mod tests {
             assert_ne!(now, former, "{change}");
             former = now;
         }
-        // Rules never change without a new revision. These do, to show that nobody looks at them.
+        // The configuration never changes without a new revision. Here it does, to prove that it is
+        // not read.
         let judged = ClusterState { verdicts: Default::default(), rules: Default::default(), ..state.clone() };
         assert!(Arc::ptr_eq(&former, &remembered.to("r2", &judged, &all_heard(&state))));
     }
 
     #[test]
-    fn who_cannot_ask_is_replaced_and_tries_on() {
+    fn unable_observer_is_replaced_but_keeps_trying() {
         let mut state = cluster();
         let target = target("http", "r1");
         let observers = |state: &ClusterState, witnesses: &Witnesses| {
@@ -148,6 +151,6 @@ mod tests {
             assert_eq!(asks(node, &witnesses), expected, "{node}");
         }
         witnesses.unable.insert(target.clone(), ["d1", "r3"].map(name).into());
-        assert!(asks("r3", &witnesses), "who was to take its place tries on, too");
+        assert!(asks("r3", &witnesses), "its replacement keeps trying too");
     }
 }

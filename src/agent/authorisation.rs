@@ -1,4 +1,4 @@
-//! Who may do what over the remote API.
+//! Authorises callers of the remote API.
 
 use super::member::Stage;
 use crate::{
@@ -10,13 +10,13 @@ use crate::{
 };
 use tokio::sync::watch;
 
-/// Lets in whom the cluster's state knows at the moment of the request.
+/// Authorises callers against the cluster state at the time of each request.
 pub struct Membership {
     stage: watch::Receiver<Stage>,
 }
 
 impl Membership {
-    /// `stage` has the running member, if this node is one.
+    /// `stage` holds the running member, if any.
     pub fn new(stage: watch::Receiver<Stage>) -> Self {
         Self { stage }
     }
@@ -32,24 +32,24 @@ impl Authoriser for Membership {
 fn access(state: &ClusterState, certificate: &Certificate, unix_s: u64) -> Result<RemoteAdmin, String> {
     let own_ca = state.security.authorities.issuing.is_some();
     if own_ca && certificate.cluster_id.as_deref() != Some(state.cluster_id.as_str()) {
-        return Err("this certificate is another cluster's".to_owned());
+        return Err("this certificate belongs to another cluster".to_owned());
     }
     match &certificate.subject {
         Subject::Identity { name, access } if own_ca => {
             let known = state.security.identities.get(name).filter(|known| known.certificate == certificate.fingerprint);
             let known = known.ok_or_else(|| {
-                format!("the certificate of {name} was revoked or replaced: make one with `lvs-agent identity create {name}`")
+                format!("the certificate of {name} was revoked or replaced: create a new one with `lvs-agent identity create {name}`")
             })?;
             if unix_s >= known.expires_unix_s {
-                return Err(format!("the certificate of {name} has expired: make one with `lvs-agent identity create {name}`"));
+                return Err(format!("the certificate of {name} has expired: create a new one with `lvs-agent identity create {name}`"));
             }
             Ok(RemoteAdmin { name: name.to_string(), access: known.access.min(*access) })
         }
-        // Somebody else's CA: what it signed counts until it ends.
+        // With an external CA, a certificate is valid until it expires.
         Subject::Identity { name, access } => Ok(RemoteAdmin { name: name.to_string(), access: *access }),
         Subject::Node { name, id, .. } => {
             let known = state.nodes.get(name).filter(|node| id.is_none_or(|id| id == node.id));
-            known.ok_or_else(|| format!("{name} is no member of this cluster"))?;
+            known.ok_or_else(|| format!("{name} is not a member of this cluster"))?;
             Ok(RemoteAdmin { name: format!("node {name}"), access: Access::ReadOnly })
         }
     }
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn an_identity_may_do_what_it_was_registered_for_and_no_more() {
+    fn identity_is_limited_to_its_registered_access() {
         let caller = access(&state(), &grafana(Access::Admin), 99).unwrap();
         assert_eq!((caller.name.as_str(), caller.access), ("grafana", Access::ReadOnly));
     }
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn members_may_look_and_former_members_may_not() {
+    fn only_current_members_get_read_access() {
         let roles = Roles::new([Role::Director]).unwrap();
         let node = |id| certificate(Subject::Node { name: name("d1"), roles: roles.clone(), id: Some(NodeId(id)) });
         assert_eq!(access(&state(), &node(1), 1).unwrap().access, Access::ReadOnly);

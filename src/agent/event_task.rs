@@ -1,4 +1,4 @@
-//! Asks all members that are heard what has happened.
+//! Collects the event history from all reachable members.
 
 use super::machine_task::Machine;
 use crate::{
@@ -9,15 +9,15 @@ use crate::{
 };
 use std::collections::BTreeMap;
 
-/// So many events are asked for of all members together.
+/// Maximum number of events requested from all members together.
 const MAX_EVENTS: u32 = 50_000;
-/// And so many of each at least.
+/// Minimum number of events requested from each member.
 const LEAST_EVENTS: u32 = 500;
 /// Nodes that support this level understand [`Question::EventsAsJson`].
 const EVENTS_AS_JSON: Level = Level(3);
 
-/// What has happened since then, in Unix milliseconds, as all members that are heard have written it down; and how far those that have answered have come in
-/// telling others.
+/// Returns the events that reachable members recorded since `since_unix_ms`, and each responding
+/// member's notification progress.
 pub async fn history(machine: &Machine, raft: &RaftNode, since_unix_ms: u64) -> (EventHistory, BTreeMap<NodeName, HandedOver>) {
     let (state, view) = (machine.state.borrow().clone(), machine.view.borrow().clone());
     let is_heard = |name: &NodeName| *name == machine.me || view.nodes.get(name).is_some_and(|node| node.live);
@@ -37,6 +37,6 @@ pub async fn history(machine: &Machine, raft: &RaftNode, since_unix_ms: u64) -> 
         });
         records.push((node, events));
     }
-    records.extend(silent.into_keys().map(|node| (node, Err("it is not heard".to_owned()))));
+    records.extend(silent.into_keys().map(|node| (node, Err("unreachable".to_owned()))));
     (EventHistory::of(records, most), told)
 }

@@ -1,6 +1,7 @@
-//! Carries what each task says to those that need it.
+//! Routes the output of each task to the tasks that need it.
 //!
-//! Every output is a pure function of the inputs (see `derive`), made anew when one that it rests on changes, and sent only when it differs.
+//! Each output is derived from the inputs, recomputed when one of its inputs changes, and sent only
+//! if it differs.
 
 mod director_links;
 mod fit;
@@ -49,66 +50,61 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// How long a director waits for word of some server before it goes by what other directors say: words come within a few rounds of gossip.
+/// Time a director waits for its first health result before deferring to other directors. Results
+/// normally arrive within a few gossip rounds.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// What the tasks are told.
+/// The inputs of the other tasks.
 pub struct Sinks {
-    /// To Raft: who is heard.
+    /// Reachable nodes, for Raft.
     pub live: watch::Sender<BTreeSet<NodeName>>,
-    /// To gossip: whom to knock at.
+    /// Seed addresses, for gossip.
     pub seeds: watch::Sender<BTreeSet<SocketAddr>>,
-    /// To gossip: who may speak, and with which keys.
+    /// Authorised peers and their keys, for gossip.
     pub speakers: watch::Sender<Arc<PeerKeys>>,
-    /// To gossip: what to say.
+    /// This node's state, for gossip.
     pub word: watch::Sender<Arc<NodeState>>,
-    /// To gossip: by which it reads what others find up.
+    /// Target indexes with which gossip decodes other nodes' bitmaps.
     pub numberings: watch::Sender<Numberings>,
-    /// To health: what to observe.
+    /// Check assignments, for the health task.
     pub health: watch::Sender<HealthInputs>,
-    /// To reconcile: what there is to go by.
     pub reconcile: watch::Sender<ReconcileInputs>,
-    /// To the guard.
     pub guard: GuardHandle,
 }
 
-/// The fan-out of one member.
+/// The routing task of one member.
 pub struct FanOut {
-    /// This node's configuration.
     pub config: Arc<AgentConfig>,
-    /// What it says of itself.
+    /// Static information that this node gossips about itself.
     pub facts: Facts,
-    /// In.
     pub sources: Sources,
-    /// Out.
     pub sinks: Sinks,
-    /// What the guard was last told.
+    /// The values last sent to the guard.
     pub told: Told,
-    /// Since when this director's kernel has the rules, and nothing is known of any server.
+    /// Since when the kernel has been programmed without any health result being known.
     pub uninformed_since: Option<Instant>,
-    /// Who observes which target.
+    /// The observers of each target.
     pub observers: SharedObservers,
-    /// What this node observes.
     pub assigned: Assigned,
-    /// Whether there is somebody who commits what observers find.
+    /// Tracks whether a Raft leader can commit verdicts.
     pub leaderless: Leaderless,
-    /// How fit it is to hold each VIP group.
+    /// This director's fitness for each VIP group.
     pub fitness: OwnFitness,
-    /// Whether it has yet to hear of connections that cannot be asked for.
+    /// Covers connections that can only be learnt from sync messages.
     pub first_round: FirstRound,
-    /// To which servers that it alone does not reach it still sends.
+    /// Servers that stay in rotation although only this director cannot reach them.
     pub path_grace: PathGrace,
-    /// Whether what it observes counts.
+    /// Decides when this node abstains from voting servers down.
     pub vote: OwnVote,
-    /// By which it says what it finds up.
+    /// Target indexes for the bitmap of healthy servers.
     pub numberings: Numberings,
-    /// What was made of the inputs last; `None` before the first time.
+    /// `None` before the first pass.
     pub kept: Option<Kept>,
-    /// What is new of servers is passed on together until then.
+    /// Per-server changes are debounced until this time.
     pub rests_until: Instant,
 }
 
-/// What was made of inputs that have not changed since.
+/// Cached projections, valid until an input changes.
 pub struct Kept {
     groups: Arc<Vec<GroupOrder>>,
     in_place: Arc<BTreeMap<NodeName, VipsReady>>,
@@ -116,19 +112,19 @@ pub struct Kept {
     heard_verdicts: Option<Arc<HeardVerdicts>>,
     ready: Option<bool>,
     less_fit: Option<LessFitGroups>,
-    /// Interfaces have come or gone since.
+    /// Set when interfaces have appeared or disappeared.
     is_stale: bool,
 }
 
-/// How often a director looks whether the interfaces of its VIP groups have come or gone.
+/// Poll interval for the presence of the VIP groups' interfaces.
 const LOOK: Duration = Duration::from_millis(500);
 
-/// What the guard was last told, so that it is told changes only.
+/// The values last sent to the guard, so that only changes are sent.
 #[derive(Default)]
 pub struct Told {
     speakers: Option<Arc<PeerKeys>>,
     groups: Option<Vec<GroupOrder>>,
-    /// What `groups` was made from.
+    /// The inputs from which `groups` was derived.
     weighed: Option<(Arc<Vec<GroupOrder>>, Arc<TrackFindings>, Ownership)>,
     ready: Option<bool>,
     less_fit: Option<LessFitGroups>,
@@ -136,10 +132,7 @@ pub struct Told {
 }
 
 impl FanOut {
-    /// Carries until `shutdown`, or until a task that says something is gone.
-    ///
-    /// # Errors
-    /// The guard is gone.
+    /// Runs until `shutdown`, or until the sender of an input is dropped.
     pub async fn run(mut self, shutdown: CancellationToken) -> Result<(), GuardGone> {
         let mut look = interval(LOOK);
         look.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -174,7 +167,7 @@ impl FanOut {
                 withdrawn,
             } = &mut self.sources;
             let now = state.borrow().clone();
-            // The kernel is asked for some names; everything else is passed on only when something has changed.
+            // Interfaces are polled; all other inputs are event-driven.
             let interfaces_change = async {
                 if !now.is_director(&config.node) {
                     return pending().await;
@@ -186,7 +179,8 @@ impl FanOut {
                     }
                 }
             };
-            // Where there are thousands of servers these change all the time when many of them fail. Reconciling hears of new verdicts by itself.
+            // Debounced, because these change constantly when many of thousands of servers fail.
+            // The reconciler receives new verdicts directly.
             let of_servers = async {
                 if *rests_until > Instant::now() {
                     sleep_until(*rests_until).await;
@@ -199,7 +193,8 @@ impl FanOut {
                     changed = again(report) => changed,
                 }
             };
-            // A watch that was not looked at stays changed, since `again` leaves that to `pass_on`, and a tick comes again, so all arms are cancel-safe.
+            // All arms are cancel-safe: a watch stays marked as changed until the next pass reads
+            // it, and a missed tick comes again.
             let changed = tokio::select! {
                 () = shutdown.cancelled() => return Ok(()),
                 () = interfaces_change => {
@@ -229,7 +224,8 @@ impl FanOut {
         }
     }
 
-    /// Does what the inputs that have changed since the last time concern: the kernel's rules first, since packets go by them.
+    /// Updates the outputs affected by changed inputs. The reconciler comes first, since it affects
+    /// traffic.
     async fn pass_on(&mut self) -> Result<(), GuardGone> {
         let me = &self.config.node.clone();
         let news = self.sources.news(self.kept.is_none());
@@ -272,10 +268,10 @@ impl FanOut {
             Some(kept) if !news.state && !kept.is_stale => kept.groups.clone(),
             _ => Arc::new(self.groups(&state)),
         };
-        // A VIP is to be gone before its services are.
+        // A VIP must be removed before its services.
         self.tell_groups(loaded, &groups)?;
         if news.state {
-            // What follows takes its time where there are many servers.
+            // The rest is slow with many servers, so let other tasks run first.
             yield_now().await;
             let speakers = Arc::new(projections::speakers(&state));
             self.tell_guard_who_speaks(&speakers)?;
@@ -312,7 +308,7 @@ impl FanOut {
     }
 }
 
-/// Waits for a change, and leaves it to be seen: [`Sources::news`] asks for it.
+/// Waits for a change but leaves it marked as unseen, for the next pass to detect.
 async fn again<T>(source: &mut watch::Receiver<T>) -> Result<(), RecvError> {
     let changed = source.changed().await;
     source.mark_changed();

@@ -1,5 +1,5 @@
-//! How fit this director is to hold each VIP group, as it is told: it falls once a reason has stood the test, and rises when the reason has been gone for a
-//! steady time. Pure.
+//! Tracks this director's fitness for each VIP group. Fitness falls once a fault is confirmed, and
+//! rises after the fault has been absent for a while.
 
 use crate::{
     base::rest::rest,
@@ -13,79 +13,79 @@ use std::{
     time::Duration,
 };
 
-/// A fitness rises only when nothing worse was found for so long, so that a fault that comes and goes moves no VIP back and forth. A worker that
-/// has just started says nothing good of itself for as long: its predecessor may have known better.
+/// Fitness rises only after this long without a worse result, so that a flapping fault does not
+/// move VIPs back and forth. A new worker also waits this long before reporting full fitness,
+/// because its predecessor may have known of a fault.
 pub const STEADY: Duration = Duration::from_secs(5);
-/// The time from an observer's first failed probe to the first failed probe of the others, less the way of the news (`health::schedule`).
+/// Time from one observer's first failed probe to the others' first, excluding gossip latency.
 const ALARM: Duration = Duration::from_millis(100);
-/// Times that somebody on that way may rest: there and back each health, gossip and fan-out.
+/// Debounce intervals on that round trip: health, gossip and fan-out, in each direction.
 const RESTS: u32 = 6;
 
-/// What speaks against this director at a time.
+/// The current evidence against this director.
 #[derive(Clone, Copy, Debug)]
 pub struct Evidence<'a> {
-    /// The rules.
     pub state: &'a ClusterState,
-    /// The pools of which this director alone does not reach most.
+    /// The pools in which most servers are unreachable from this director only.
     pub lost: &'a BTreeMap<ServiceName, LostPool>,
-    /// The pools of which it finds most down, whatever the others find.
+    /// The pools in which this director finds most servers down, regardless of other observers.
     pub down: &'a BTreeSet<ServiceName>,
-    /// What else speaks against it, with the fitness that it leaves.
+    /// Other penalties, each with the fitness that it leaves.
     pub against: &'a [(VipName, Fitness, String)],
-    /// Another node is heard.
+    /// True if another node is reachable.
     pub hears_others: bool,
 }
 
-/// See the file's first line.
+/// Applies hysteresis to this director's fitness.
 #[derive(Clone, Debug)]
 pub struct OwnFitness {
     settle: Duration,
-    /// So much longer where there are many servers.
+    /// Extra settling time, which grows with the number of servers.
     rests: Duration,
     started: BootInstant,
     pools: BTreeMap<ServiceName, Loss>,
-    /// Since when it finds most of these pools down.
+    /// Since when most servers of each pool have been found down.
     down_since: BTreeMap<ServiceName, BootInstant>,
-    /// Since when it hears another node.
+    /// Since when another node has been reachable.
     heard_since: Option<BootInstant>,
     groups: BTreeMap<VipName, Group>,
-    /// It is known well enough to be told.
+    /// True once the fitness may be reported.
     is_known: bool,
 }
 
-/// A pool of which most is not reached, or was not until just now.
+/// A pool that is mostly unreachable, or recently was.
 #[derive(Clone, Copy, Debug)]
 struct Loss {
-    /// How much of it was not reached last.
+    /// The most recent counts.
     pool: LostPool,
     since: BootInstant,
-    /// The servers were down for all, and come back: whose turn to probe comes last finds that out an interval after the first. So does who asked before its
-    /// own network was there.
+    /// Extra delay when servers recover from a real outage: the last observer notices up to one
+    /// check interval after the first. The same applies if this node probed before its network was
+    /// up.
     comes_back: Duration,
-    /// It has lasted long enough for the others to have found the servers down, too, if they were.
+    /// True once other observers would have noticed too, had the servers really failed.
     is_settled: bool,
     ended: Option<BootInstant>,
 }
 
-/// A group for which it is less fit.
+/// A group for which this director is degraded.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Group {
     told: LessFit,
     rising: Option<Rise>,
 }
 
-/// It has been fitter than is told.
+/// A period in which the actual fitness has been above the reported one.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Rise {
     since: BootInstant,
-    /// The worst since then; `None`: nothing spoke against it.
+    /// The worst result in this period; `None` for full fitness.
     worst: Option<LessFit>,
 }
 
 impl OwnFitness {
-    /// At the start of a worker.
     pub fn new(timing: TimingProfile, now: BootInstant) -> Self {
-        // The news of a failed probe go to another observer, which probes, and the news of that come back.
+        // A failed probe is gossiped to another observer, which probes and gossips its result back.
         let settle = timing.gossip_interval() * 2 + ALARM;
         Self {
             settle,
@@ -99,7 +99,7 @@ impl OwnFitness {
         }
     }
 
-    /// Takes in what there is at `now`.
+    /// Updates the fitness from the evidence at `now`.
     pub fn step(&mut self, evidence: &Evidence<'_>, now: BootInstant) {
         self.rests = rest(evidence.state.verdicts.len()) * RESTS;
         self.follow_pools(evidence, now);
@@ -112,17 +112,17 @@ impl OwnFitness {
         self.is_known |= !self.groups.is_empty() || now >= self.started + STEADY;
     }
 
-    /// The groups for which this director is less fit; `None` before it is known.
+    /// The groups for which this director is degraded; `None` until that is known.
     pub fn less_fit(&self) -> Option<LessFitGroups> {
         self.is_known.then(|| self.groups.iter().map(|(vip, group)| (vip.clone(), group.told.clone())).collect())
     }
 
-    /// The pools of which this director alone does not reach most, and those that it has reached again only just now.
+    /// The pools that are mostly unreachable from this director only, or recently were.
     pub fn lost(&self) -> impl Iterator<Item = (&ServiceName, LostPool)> {
         self.pools.iter().map(|(service, loss)| (service, loss.pool))
     }
 
-    /// When [`OwnFitness::step`] is due though nothing has changed.
+    /// The time at which [`OwnFitness::step`] must run even if nothing changes.
     pub fn deadline(&self) -> Option<BootInstant> {
         let pools = self.pools.values().filter_map(|loss| match loss.ended {
             Some(ended) => Some(ended + STEADY),
@@ -159,7 +159,8 @@ impl OwnFitness {
         self.pools.retain(|_, loss| loss.ended.is_none_or(|ended| loss.is_settled && now < ended + STEADY));
     }
 
-    /// What speaks against it now: the worst counts, and all reasons are told, the worst first.
+    /// The current penalties per group. The worst sets the fitness; all reasons are listed, worst
+    /// first.
     fn found(&self, evidence: &Evidence<'_>) -> LessFitGroups {
         let settled = evidence.lost.iter().filter(|(service, _)| self.pools.get(service).is_some_and(|loss| loss.is_settled));
         let of_pools = settled.filter_map(|(name, LostPool { reached, servers })| {
@@ -196,7 +197,7 @@ impl OwnFitness {
         }
         match rise.worst.take() {
             Some(worst) => {
-                // What may be better still has to prove itself anew.
+                // A further improvement must last a full period of its own.
                 let rising = (fitness(found) > worst.fitness).then(|| Rise { since: now, worst: found.cloned() });
                 *group = Group { told: worst, rising };
             }

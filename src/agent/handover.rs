@@ -1,12 +1,12 @@
-//! Keeps open connections when a VIP group moves from a director that is still running.
+//! Preserves open connections when a VIP group moves from a director that is still running.
 //!
-//! 1. A standby director never resets connections to the VIPs of others.
+//! 1. A standby director never resets connections to other directors' VIPs.
 //! 2. Before a planned move, the successor copies the holder's connections over TLS.
-//! 3. After any move, the new holder copies what it lacks from the former one, and only then
-//!    resets unknown connections again. A client whose entry came late retransmits once.
+//! 3. After any move, the new holder copies what it lacks from the former one, and only then resets
+//!    unknown connections again. A client whose entry came late retransmits once.
 //!
-//! `transits` tracks the groups on the move, `groups` derives the nftables rules, `copy_task`
-//! exchanges the tables, and `task` drives them.
+//! `Transits` tracks the moving groups, `Forwarded` derives the nftables rules, and `Handovers`
+//! exchanges the tables.
 
 mod copy_task;
 mod filter_task;

@@ -1,4 +1,5 @@
-//! Answers other members' questions about this machine, and asks them about theirs; hands VIPs over that they want elsewhere, and has IPVS count anew.
+//! Serves and sends the RPCs about a single machine: inspection queries, VIP handovers and counter
+//! resets.
 
 use super::{
     handover::{Handovers, message::Handover, table_addresses},
@@ -38,25 +39,28 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// So many questions are answered at a time: each may read a large IPVS table. An order to hand a VIP over does not wait for them.
+/// Maximum concurrent queries, since each may read a large IPVS table. VIP handovers do not wait
+/// for them.
 const AT_ONCE: usize = 2;
-/// So many questions and orders are under way or wait for their turn; more stay in the inbox.
+/// Maximum requests running or waiting for their turn. Further ones stay in the inbox.
 const TAKEN_IN: usize = 16;
-/// So many members are asked at a time.
+/// Maximum members queried concurrently.
 const ASKED_AT_ONCE: usize = 32;
-/// A member answers within this time, or counts as silent.
+/// Default RPC timeout.
 const WITHIN: Duration = Duration::from_secs(10);
 /// The slowest timing profile gives a successor 10 s to offer itself.
 const MOVED_WITHIN: Duration = Duration::from_secs(15);
-/// What it has written down it need not look for: one that has just died keeps nobody waiting.
+/// Events are in memory, so the timeout is short: a member that just died delays no caller for
+/// long.
 const EVENTS_WITHIN: Duration = Duration::from_secs(2);
 
-/// Kernels before Linux 6.13 take half a minute to list a hundred thousand, which are read twice.
+/// Kernels before Linux 6.13 take half a minute to list 100,000 connections, and they are read
+/// twice.
 const CONNECTIONS_WITHIN: Duration = Duration::from_secs(90);
-/// It gives up counting them before.
+/// The member stops counting before this timeout.
 const OPEN_CONNECTIONS_WITHIN: Duration = Duration::from_secs(3);
 
-/// What this node knows when it looks at its machine.
+/// The local state needed to answer queries about this machine.
 #[derive(Clone)]
 pub struct Machine {
     pub me: NodeName,
@@ -101,9 +105,9 @@ impl Machine {
                 Ok(Answer::Causes(causes(&self.me, &state).await))
             }
             Question::Connections => {
-                // Whoever asked waits no longer, and others have questions, too.
+                // The caller waits no longer than this, and other queries need the slot.
                 let listed = timeout(CONNECTIONS_WITHIN, connections_to(self.held_vips(), CONNECTIONS_WITHIN)).await;
-                let connections = listed.map_err(|_| "its kernel takes too long to list its connections".to_owned())?;
+                let connections = listed.map_err(|_| "timed out listing the kernel's connections".to_owned())?;
                 let connections = connections.map_err(|error| with_sources(&error))?;
                 let packed = blocking(move || PackedConnections::of(&connections)).await;
                 packed.map(Answer::Connections).map_err(|error| with_sources(&error))
@@ -131,7 +135,7 @@ impl Machine {
         self.vips.hand_over(order, state.timing, rules).await
     }
 
-    /// Has a member hand a VIP group over, or this node.
+    /// Makes a member, or this node, hand over a VIP group.
     pub async fn hand_over(&self, raft: &RaftNode, (node, id): (&NodeName, NodeId), order: MoveVip) -> Result<VipMoved, String> {
         let moved =
             if *node == self.me { self.let_go(order.clone()).await? } else { ask(raft, id, &order, MOVED_WITHIN).await? };
@@ -139,26 +143,26 @@ impl Machine {
         Ok(moved)
     }
 
-    /// Why a group has moved: its new holder knows only from whom it has taken it.
+    /// Records why a group moved. The new holder knows only whom it took over from.
     fn write_down(&self, from: &NodeName, MoveVip { group, to, by_hand }: &MoveVip) {
         let state = self.state.borrow().clone();
         let what = match state.node_by_id(*to) {
-            Some(node) if node.name == *from => format!("given up by {from} to whichever VRRP router follows"),
+            Some(node) if node.name == *from => format!("released by {from} to the next VRRP router"),
             Some(node) => format!("moved from {from} to {}", node.name),
             None => format!("moved from {from} to {to}"),
         };
         let is_by_vrrp = state.rules.vips.get(group).is_some_and(|group| group.vrrp.is_some());
         let why = match by_hand {
             true => format!(" by an administrator on {}", self.me),
-            false if is_by_vrrp => ", which is fitter".to_owned(),
-            false => ", where it belongs".to_owned(),
+            false if is_by_vrrp => ", which has a higher fitness".to_owned(),
+            false => ", its preferred director".to_owned(),
         };
         let unix_ms = unix_ms(BootClock.unix_now());
         let (id, text) = (format!("vip/{group}/moved/{}/{unix_ms}", self.me), format!("{what}{why}"));
         self.events.add(Event::new(id, unix_ms, &self.me, EventKind::VipMoved, group.as_str(), &text));
     }
 
-    /// Asks these members, this node among them, each about its own machine.
+    /// Queries each of these members, which may include this node, about its machine.
     pub async fn ask(
         &self,
         raft: &RaftNode,
@@ -178,7 +182,7 @@ impl Machine {
         stream::iter(asked).buffer_unordered(ASKED_AT_ONCE).collect().await
     }
 
-    /// Has IPVS on these members, this node among them, count anew.
+    /// Resets the IPVS counters on these members, which may include this node.
     pub async fn zero_counters(
         &self,
         raft: &RaftNode,
@@ -193,23 +197,23 @@ impl Machine {
     }
 }
 
-/// Asks another member, which is to answer in time.
+/// Calls another member, with a timeout.
 async fn ask<T, Q: Ask<Answer = Result<T, String>>>(
     raft: &RaftNode,
     id: NodeId,
     asked: &Q,
     within: Duration,
 ) -> Result<T, String> {
-    let addr = raft.directory().address_of(id).ok_or("its address is not known here")?;
+    let addr = raft.directory().address_of(id).ok_or("address unknown")?;
     raft.peers().call(Some(id), addr, asked, within).await.map_err(|error| error.to_string())?
 }
 
-/// Answers until `shutdown`.
+/// Serves requests until `shutdown`.
 pub async fn run(machine: Machine, inbox: VisitInbox, shutdown: CancellationToken) {
     let (mut visits, mut under_way) = (inbox.open(), JoinSet::new());
     let looking = Arc::new(Semaphore::new(AT_ONCE));
     loop {
-        // Cancel-safe: a visit that is not taken stays, and so does the end of a task.
+        // Cancel-safe: an untaken request stays queued, and so does a task's result.
         let visit = tokio::select! {
             () = shutdown.cancelled() => return,
             Some(_) = under_way.join_next() => continue,
@@ -234,13 +238,13 @@ pub async fn run(machine: Machine, inbox: VisitInbox, shutdown: CancellationToke
                     Err(reply) => reply,
                 }
             } else {
-                let _turn = looking.acquire().await.expect("it is never closed");
+                let _turn = looking.acquire().await.expect("the semaphore is never closed");
                 match visit.question.read::<Question>() {
                     Ok(question) => AnswerFrame::to::<Question>(&machine.answer(question).await),
                     Err(reply) => reply,
                 }
             };
-            // Whoever asked may have gone.
+            // The caller may have disconnected.
             let _ = visit.answer.send(answer);
         });
     }

@@ -1,4 +1,4 @@
-//! An administrator's requests about single real servers: drained, disabled, another weight.
+//! Handles administrators' requests to drain, disable or reweight real servers.
 
 use super::member::Member;
 use crate::{
@@ -11,13 +11,13 @@ use crate::{
     verify::{Answer, Question},
 };
 
-/// Makes the change, and says of which servers and what clients notice.
+/// Commits the change, and returns the affected servers and warnings about the impact on clients.
 pub async fn change(member: &Member, request: MaintenanceRequest) -> Result<MaintenanceAnswer, AdminError> {
     let MaintenanceRequest { server: of, change } = request;
     let at_unix_s = BootClock.unix_now().as_secs();
     let made = member.change(Command::Maintenance { of: of.clone(), change, at_unix_s }).await?;
-    tracing::info!(real_server = %of, ?change, "maintenance of servers changed by an administrator");
-    // This node shows the change by now.
+    tracing::info!(real_server = %of, ?change, "administrator changed server maintenance");
+    // The change is applied on this node by now.
     let state = member.state();
     let servers: Vec<Target> = state.rules.meant(&of).collect();
     let warnings = consequences(&state, &member.report().decisions, &servers);
@@ -31,9 +31,9 @@ pub async fn change(member: &Member, request: MaintenanceRequest) -> Result<Main
     })
 }
 
-/// Every server of which administrators say something, with the connections that directors have to it.
+/// Lists every server with an override, with its connection count on the directors.
 pub async fn list(member: &Member) -> Result<MaintenanceList, AdminError> {
-    // Read first: the state is as far at least.
+    // Read first, so that the state is at least as recent.
     let log_index = member.applied();
     let state = member.state();
     let targets: Vec<Target> = state.maintenance.keys().cloned().collect();

@@ -63,7 +63,7 @@ pub async fn run(machine: Machine, shutdown: CancellationToken) {
     shutdown.run_until_cancelled(watching).await;
 }
 
-/// The held services by mark that IPVS has never had a packet for. One packet clears a service,
+/// The held fwmark services for which IPVS has never seen a packet. One packet clears a service,
 /// because tc or BPF can set marks too.
 async fn never_hit(machine: &Machine) -> Vec<MarkRuleMissing> {
     let (state, view) = (machine.state.borrow().clone(), machine.view.borrow().clone());

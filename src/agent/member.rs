@@ -1,4 +1,4 @@
-//! Everything a worker runs while its node is a member of a cluster, from start to stop or leave.
+//! The running cluster member: its startup, and the handle through which the API uses it.
 
 mod condition_task;
 mod status;
@@ -46,22 +46,18 @@ use tokio::sync::{Mutex, watch};
 use tokio_util::sync::CancellationToken;
 use zeroize::Zeroizing;
 
-/// How far this node's member is.
+/// The lifecycle stage of this node's member.
 #[derive(Clone)]
 pub enum Stage {
-    /// There is none: the node is in no cluster.
+    /// The node is not in a cluster.
     Outside,
-    /// It cannot start, for this reason.
+    /// The member cannot start, for this reason.
     NotStarted(String),
-    /// It runs.
     Running(Arc<Member>),
 }
 
 impl Stage {
-    /// The running member.
-    ///
-    /// # Errors
-    /// Why there is none.
+    /// Returns the running member, or the reason why there is none.
     pub fn member(&self) -> Result<Arc<Member>, AdminError> {
         match self {
             Self::Outside => Err(AdminError::NotInCluster),
@@ -71,7 +67,7 @@ impl Stage {
     }
 }
 
-/// A running member, as the API looks at it.
+/// The API's handle to a running member.
 pub struct Member {
     config: Arc<AgentConfig>,
     cluster: ClusterMember,
@@ -89,7 +85,6 @@ pub struct Member {
 }
 
 impl Member {
-    /// This node's Raft.
     pub fn raft(&self) -> &RaftNode {
         self.cluster.raft()
     }
@@ -99,33 +94,29 @@ impl Member {
         self.state.borrow().clone()
     }
 
-    /// The last entry of the Raft log that is in [`Self::state`].
+    /// The index of the last Raft log entry included in [`Self::state`].
     pub fn applied(&self) -> u64 {
         self.raft_view.borrow().applied
     }
 
-    /// Who is heard, and what they say.
+    /// The current gossip view.
     pub fn view(&self) -> Arc<ClusterView> {
         self.view.borrow().clone()
     }
 
-    /// Who has it may write keys and certificates of this node.
+    /// Lock this before writing key or certificate files.
     pub fn key_files(&self) -> &Mutex<()> {
         &self.key_files
     }
 
-    /// Makes a change of the cluster that an operator has asked this node for. What the node is asked next is answered with it.
-    ///
-    /// # Errors
-    /// A refusal, or nobody to decide.
+    /// Commits a change and waits until this node has applied it, so that the next request sees it.
+    /// Waiting for a configuration revision would not do, since most changes do not raise it.
     pub async fn change(&self, change: Command) -> Result<Committed, AdminError> {
         self.raft().propose_and_see(change, CHANGE_DEADLINE).await.map_err(refused)
     }
 
-    /// What members say of their machines: `node`, or all that have something to say, which of IPVS are directors.
-    ///
-    /// # Errors
-    /// There is no such node.
+    /// Queries `node`, or by default all members (only directors, for IPVS queries). Fails if
+    /// `node` is unknown.
     pub async fn ask_machines(
         &self,
         node: Option<NodeName>,
@@ -135,10 +126,7 @@ impl Member {
         Ok(self.machine.ask(self.raft(), asked, question).await)
     }
 
-    /// Has IPVS count from 0 again: on `node`, or on every director.
-    ///
-    /// # Errors
-    /// There is no such node.
+    /// Resets the IPVS counters on `node`, or on every director. Fails if `node` is unknown.
     pub async fn zero_counters(
         &self,
         node: Option<NodeName>,
@@ -151,7 +139,7 @@ impl Member {
     fn node_or_all(&self, node: Option<NodeName>, only_directors: bool) -> Result<BTreeMap<NodeName, NodeId>, AdminError> {
         let state = self.state();
         if let Some(unknown) = node.as_ref().filter(|node| !state.nodes.contains_key(*node)) {
-            return Err(AdminError::Invalid(format!("no node is called `{unknown}`: `lvs-agent node list` has their names")));
+            return Err(AdminError::Invalid(format!("no node is named `{unknown}`: see `lvs-agent node list`")));
         }
         let asked = state.nodes.values().filter(|record| match &node {
             Some(node) => *node == record.name,
@@ -160,7 +148,7 @@ impl Member {
         Ok(asked.map(|record| (record.name.clone(), record.id)).collect())
     }
 
-    /// What the directors that are heard say of their machines, and those that are not heard.
+    /// Queries the reachable directors. Also returns the names of the unreachable ones.
     pub async fn ask_directors(&self, question: Question) -> (Vec<(NodeName, Result<Answer, String>)>, Vec<NodeName>) {
         let (state, view) = (self.state(), self.view());
         let is_heard = |name: &NodeName| *name == self.config.node || view.nodes.get(name).is_some_and(|node| node.live);
@@ -170,40 +158,37 @@ impl Member {
         (self.machine.ask(self.raft(), asked, question).await, unheard)
     }
 
-    /// What has happened since then, in Unix milliseconds, as all members that are heard have written it down.
+    /// The events that reachable members recorded since `since_unix_ms`.
     pub async fn events(&self, since_unix_ms: u64) -> EventHistory {
         history(&self.machine, self.raft(), since_unix_ms).await.0
     }
 
-    /// The last result of reconciling.
+    /// The latest reconcile report.
     pub fn report(&self) -> ReconcileReport {
         self.report.borrow().clone()
     }
 
-    /// Whether a leader is known that has a majority behind it.
+    /// Returns true if a leader with a quorum is known.
     pub fn has_quorum(&self) -> bool {
         self.raft_view.borrow().quorum
     }
 
-    /// Who is heard, and what they say, as it changes.
+    /// Subscribes to the gossip view.
     pub fn views(&self) -> watch::Receiver<Arc<ClusterView>> {
         self.view.clone()
     }
 
-    /// Has a member hand a VIP group over, or this node.
+    /// Makes a member, or this node, hand over a VIP group.
     pub async fn hand_over(&self, node: &NodeName, id: NodeId, order: MoveVip) -> Result<VipMoved, String> {
         self.machine.hand_over(self.raft(), (node, id), order).await
     }
 
-    /// Copies connections for moves.
     pub fn handovers(&self) -> &Handovers {
         &self.machine.handovers
     }
 
-    /// Starts everything. When it returns, the guard knows who this node is and what the disk says of the membership.
-    ///
-    /// # Errors
-    /// What the node cannot be a member without.
+    /// Starts all tasks. On return, the guard has this node's identity and the membership stored on
+    /// disk.
     pub async fn start(
         config: Arc<AgentConfig>,
         (identity, build): (NodeIdentity, BuildFacts),
@@ -225,7 +210,8 @@ impl Member {
         let unix_ms = unix_ms(BootClock.unix_now());
         let generation = files::next_session(&config.data_dir, "gossip", unix_ms)?;
         let listener = remote_task::listen(&config).await?;
-        // Gossip binds it in its own task, where a port that is taken would end the worker.
+        // Test the port here. Gossip binds it in its own task, where a failure would end the
+        // worker.
         UdpSocket::bind(config.address).map_err(|source| MemberError::Gossip { listen: config.address, source })?;
         let (live_out, live) = watch::channel(BTreeSet::new());
         let shutdown = CancellationToken::new();
@@ -235,7 +221,8 @@ impl Member {
             addr: config.address,
             credentials: credentials.clone(),
         };
-        // Last of all that may fail: it would have to be stopped again. It outlives the tasks that speak through it, so it has a token of its own.
+        // This is the last fallible step, because it would have to be undone. Raft outlives the
+        // tasks that use it, so it has its own token.
         let membership_observer = Arc::new(Sink(guard.handle.clone()));
         let cluster = ClusterMember::start(settings, membership_observer, live, CancellationToken::new()).await?;
         let raft = cluster.raft().clone();

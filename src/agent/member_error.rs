@@ -1,4 +1,4 @@
-//! Why a member does not start, or does not go on.
+//! Errors that prevent a member from starting or continuing.
 
 use crate::{
     guard::GuardGone,
@@ -11,65 +11,54 @@ use crate::{
 };
 use std::{io, net::SocketAddr};
 
-/// Why a member does not start, or does not go on.
+/// A failure to start or run the member.
 #[derive(Debug, thiserror::Error)]
 pub enum MemberError {
-    /// The guard is gone.
     #[error(transparent)]
     Guard(#[from] GuardGone),
-    /// No data plane.
-    #[error("cannot reach the kernel")]
+    /// Netlink is unavailable.
+    #[error("cannot access the kernel")]
     Kernel(#[from] AddressError),
-    /// No record of which VIPs are the cluster's.
+    /// The record of the cluster's VIPs on this machine is unreadable.
     #[error(transparent)]
     OwnedVips(#[from] DataPlaneError),
-    /// No Raft.
+    /// Raft failed to start.
     #[error(transparent)]
     Start(#[from] MemberStartError),
-    /// Another machine is this member.
+    /// Another machine is running with this node's identity.
     #[error(transparent)]
     Clone(#[from] CloneError),
-    /// Its log could not be replaced.
+    /// The Raft log could not be replaced.
     #[error(transparent)]
     Replace(#[from] StoreError),
-    /// Raft ended.
     #[error(transparent)]
     Raft(#[from] RaftFault),
-    /// A task ended.
     #[error(transparent)]
     Task(#[from] TaskFault),
-    /// Its keys and certificates.
+    /// The key or certificate files are unreadable.
     #[error(transparent)]
     Files(#[from] files::FileError),
-    /// They cannot be used.
+    /// The keys or certificates are unusable.
     #[error("{0}")]
     Credentials(String),
-    /// The remote API's address.
-    #[error("cannot listen on {listen} (TCP) for the remote api")]
+    #[error("cannot listen on {listen} (TCP) for the remote API")]
     Remote {
-        /// Which.
         listen: SocketAddr,
-        /// Why.
         #[source]
         source: io::Error,
     },
-    /// Gossip's address.
-    #[error("cannot listen on {listen} (UDP) for gossip: is no other agent running?")]
+    #[error("cannot listen on {listen} (UDP) for gossip: check that no other agent is running")]
     Gossip {
-        /// Which.
         listen: SocketAddr,
-        /// Why.
         #[source]
         source: io::Error,
     },
-    /// Another name than the one that the cluster knows.
+    /// The configured node name differs from the one registered in the cluster.
     #[error(
-        "this node is called {config} in agent.toml, but {identity} in its cluster: set `node = \"{identity}\"`, or move the data directory away and join anew"
+        "this node is named {config} in agent.toml, but {identity} in its cluster: set `node = \"{identity}\"`, or move the data directory away and join again"
     )]
     Renamed {
-        /// As configured.
         config: NodeName,
-        /// As the cluster knows it.
         identity: NodeName,
     },
 }

@@ -1,14 +1,15 @@
-//! Keeps what a worker has in memory of its program to what it runs.
+//! Periodically drops unused program pages and returns free heap memory to the system.
 
 use crate::base::io::memory;
 use std::time::Duration;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-/// What the worker goes on running comes back within milliseconds, a piece at a time. The first time its start is over, which large pieces make shorter.
+/// Pages still in use are reloaded within milliseconds. The first pass comes after startup, which
+/// is faster with large read-ahead.
 const EVERY: Duration = Duration::from_secs(60);
 
-/// Until `shutdown`: what ran once, at the start or for an administrator, does not stay, nor does what it needed.
+/// Runs until `shutdown`. Releases code and heap that were needed only once.
 pub async fn run(shutdown: CancellationToken) {
     let mut is_in_pieces = false;
     while shutdown.run_until_cancelled(sleep(EVERY)).await.is_some() {

@@ -1,4 +1,5 @@
-//! Looks which interfaces, addresses, kernel modules and sysctls of IPVS this node has, so that plans are warned of what cannot be.
+//! Polls this node's interfaces, addresses, kernel modules and IPVS sysctls, for the warnings of
+//! `plan`.
 
 use crate::{
     clock::{BootClock, Clock},
@@ -16,10 +17,10 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
 
-/// From one look to the next: what a person has changed by hand just before asking for a plan may be missing in it.
+/// A manual change made just before `plan` may be missed for this long.
 const EVERY: Duration = Duration::from_secs(2);
 
-/// Looks until `shutdown`, and says what there is when it differs.
+/// Polls until `shutdown`, and publishes each change.
 pub fn start(tasks: &Tasks, config: Arc<AgentConfig>, shutdown: &CancellationToken) -> watch::Receiver<Option<NodeNetwork>> {
     let (out, network) = watch::channel(None);
     tasks.spawn("network", shutdown, run(config, out, shutdown.child_token()));
@@ -27,7 +28,7 @@ pub fn start(tasks: &Tasks, config: Arc<AgentConfig>, shutdown: &CancellationTok
 }
 
 async fn run(config: Arc<AgentConfig>, out: watch::Sender<Option<NodeNetwork>>, shutdown: CancellationToken) {
-    // Looking changes nothing, so it may be stopped anywhere.
+    // Polling only reads, so it can be cancelled anywhere.
     tokio::select! {
         () = shutdown.cancelled() => {}
         () = look(&config, out) => {}
@@ -47,10 +48,10 @@ async fn look(config: &AgentConfig, out: watch::Sender<Option<NodeNetwork>>) {
                 }
                 send_news(&out, Some(now));
             }
-            // What was seen last stands.
+            // Keep the last good result.
             Err(error) => {
                 if let Some(times) = failing.due(&(), &error.to_string(), BootClock.now()) {
-                    tracing::warn!(error = %crate::base::errors::with_sources(&error), times, "cannot see this node's network");
+                    tracing::warn!(error = %crate::base::errors::with_sources(&error), times, "cannot read this node's network configuration");
                 }
             }
         }

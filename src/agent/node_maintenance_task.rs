@@ -1,4 +1,4 @@
-//! Empties a node as an administrator wants it, keeps it empty, and has it back.
+//! Puts a node into maintenance, evacuating it first, and takes it out again.
 
 use super::{member::Member, switchover_task::carry_out};
 use crate::{
@@ -12,10 +12,12 @@ use crate::{
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// What a node still holds when it is kept empty goes at once, and the news take a few rounds of gossip. By VRRP it takes longer, where nobody is quick to follow.
+/// A node in maintenance releases its remaining VIPs at once, and gossip reports that within a few
+/// rounds. VRRP takes longer if no router follows quickly.
 const EMPTY_WITHIN: Duration = Duration::from_secs(5);
 
-/// Makes the change. The VIPs go first, each to a director that has offered to take it; then the node is told to take none.
+/// Turns maintenance on or off. The VIPs move first, each to a director that offered to take it;
+/// then the node stops being a candidate.
 pub async fn change(
     member: &Member,
     me: &NodeName,
@@ -25,20 +27,20 @@ pub async fn change(
     let node = node.unwrap_or_else(|| me.clone());
     let before = member.state();
     if !before.nodes.contains_key(&node) {
-        return Err(AdminError::Invalid(format!("no node is called {node}: `lvs-agent node list` has their names")));
+        return Err(AdminError::Invalid(format!("no node is named {node}: see `lvs-agent node list`")));
     }
     let moves = if on { empty(member, &node, force).await? } else { Vec::new() };
     if on {
-        // Groups under VRRP are still there, and go with the change.
+        // VRRP groups are still held, and move when the change is committed.
         member.handovers().prepare_successors(&node).await;
     }
     let at_unix_s = BootClock.unix_now().as_secs();
     let made = member.change(Command::NodeMaintenance { name: node.clone(), on, force, at_unix_s }).await?;
-    tracing::info!(%node, on, "maintenance of a node changed by an administrator");
-    // This node shows the change by now.
+    tracing::info!(%node, on, "administrator changed node maintenance");
+    // The change is applied on this node by now.
     let state = member.state();
     let servers: Vec<Target> = if on {
-        // Those too that were drained by hand before: their connections have to end as well before the node is empty.
+        // Include servers that were already drained: their connections must end too.
         let is_halted = |target: &Target| state.maintenance.get(target).is_some_and(|said| said.halt.is_some());
         state.servers_of(&node).into_iter().filter(is_halted).collect()
     } else {
@@ -52,7 +54,8 @@ pub async fn change(
     Ok(NodeMaintenanceAnswer { node, on, moves, servers, warnings, log_index: made.index })
 }
 
-/// By force, what cannot be moved is left to whoever takes it, once the node has let go.
+/// Moves all groups off the node. With `force`, groups that cannot be moved fail over once the node
+/// releases them.
 async fn empty(member: &Member, node: &NodeName, force: bool) -> Result<Vec<MovedGroup>, AdminError> {
     let moved = match member.look(None, |sources| moves_off(sources, node, force)) {
         Ok(moves) => carry_out(member, moves).await,
@@ -61,27 +64,28 @@ async fn empty(member: &Member, node: &NodeName, force: bool) -> Result<Vec<Move
     match moved.and_then(|moved| all_taken(moved, &member.view())) {
         Err(AdminError::Refused(_) | AdminError::NoQuorum(_)) if force => Ok(Vec::new()),
         Err(AdminError::Refused(why)) => {
-            Err(AdminError::Refused(format!("{why}; so {node} is not in maintenance: with --force it lets go all the same")))
+            Err(AdminError::Refused(format!("{why}; {node} was not put into maintenance: use --force to release its VIPs anyway")))
         }
         moved => moved,
     }
 }
 
-/// A director may offer to take a group and fail, because its kernel refuses the address for example. Then the node has the group again, and must not be told
-/// to let go, unless a third one has it.
+/// Checks that each move took effect. A director may offer to take a group and then fail, for
+/// example because its kernel rejects the address. The group then returns to the node, which must
+/// not be made to release it, unless a third director has taken it.
 fn all_taken(moved: Vec<MovedGroup>, view: &ClusterView) -> Result<Vec<MovedGroup>, AdminError> {
     let missing = moved.iter().find_map(|MovedGroup { group, from, to, confirmed_by, .. }| {
         let to = to.as_ref().filter(|to| !confirmed_by.contains(to) && !view.is_held_by_another(from, group))?;
         Some((to, group))
     });
-    let why = missing.map(|(to, group)| format!("{to} does not say that it has taken VIP group {group}"));
+    let why = missing.map(|(to, group)| format!("{to} has not confirmed that it took over VIP group {group}"));
     match why {
         Some(why) => Err(AdminError::Refused(why)),
         None => Ok(moved),
     }
 }
 
-/// The groups that the node has not let go of, in words.
+/// Returns a warning that lists the groups that the node has not released.
 async fn still_holding(member: &Member, node: &NodeName) -> Option<String> {
     let held = |view: &ClusterView| -> Vec<String> {
         let holding = view.nodes.get(node).filter(|node| node.live).map(|node| &node.holding);
@@ -91,7 +95,7 @@ async fn still_holding(member: &Member, node: &NodeName) -> Option<String> {
     let mut view = member.views();
     let is_empty = timeout(EMPTY_WITHIN, view.wait_for(|view| held(view).is_empty())).await.is_ok();
     let names = held(&member.view()).join(", ");
-    (!is_empty && !names.is_empty()).then(|| format!("{node} still holds {names}: see `lvs-agent status`"))
+    (!is_empty && !names.is_empty()).then(|| format!("{node} is still active for {names}: see `lvs-agent status`"))
 }
 
 #[cfg(test)]
@@ -100,7 +104,7 @@ mod tests {
     use crate::{gossip::NodeView, model::Holding};
 
     #[test]
-    fn a_group_counts_as_moved_once_its_new_holder_says_so() {
+    fn move_counts_once_new_holder_confirms() {
         let name = |text: &str| -> NodeName { text.parse().unwrap() };
         let moved = |confirmed_by: &[&str]| MovedGroup {
             group: "web".parse().unwrap(),

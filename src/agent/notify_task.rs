@@ -31,15 +31,15 @@ const ALERTS_FILE: &str = "alerts.json";
 const MAX_FILE_BYTES: u64 = 32 << 20;
 /// Older events are not sent after a restart.
 const OLDEST: Duration = Duration::from_secs(3600);
-/// An event may become known this late, while its node is unreachable or its clock is behind.
+/// An event may arrive this late if its node was unreachable or its clock is behind.
 const LATE: Duration = Duration::from_secs(600);
-/// After a start the other members get this long to appear: one of them may be the sender.
+/// After a start, wait this long for the other members: one of them may be the sender.
 const HEARD_WITHIN: Duration = Duration::from_secs(5);
 /// The other members are polled this often, and whenever something happens here.
 const POLL: Duration = Duration::from_secs(30);
 /// A second poll follows a start or an event, so that a standby learns the sender's progress.
 const POLL_AGAIN: Duration = Duration::from_secs(2);
-/// The least pause between two polls.
+/// The minimum pause between two polls.
 const GAP: Duration = Duration::from_millis(500);
 
 /// The alerts that this node has fired and not resolved, by the key of their receiver.
@@ -125,7 +125,7 @@ impl Notifications {
                 self.publish(&receivers, &mut saved_alerts).await;
                 let deliveries = receivers.iter_mut().map(|receiver| Box::pin(receiver.delivery.changed()));
                 let delivered = futures_util::future::select_all(deliveries);
-                // Watches keep what was not looked at, so all arms are cancel-safe.
+                // All arms are cancel-safe, since a watch keeps unseen changes.
                 tokio::select! {
                     () = &mut again => break POLL,
                     _ = written.changed() => break POLL_AGAIN,
@@ -137,7 +137,7 @@ impl Notifications {
         }
     }
 
-    /// Starts the task of one receiver where the last run has stopped.
+    /// Starts the task of one receiver, resuming where the last run stopped.
     fn start(
         &self,
         target: &NotifyTarget,
@@ -191,7 +191,7 @@ impl Notifications {
 
     fn load<T: DeserializeOwned + Default>(&self, file: &str) -> T {
         let read = durable::read(&self.config.data_dir.join(file), MAX_FILE_BYTES).unwrap_or_else(|error| {
-            tracing::warn!(error = %with_sources(&error), "cannot read the state of notifications");
+            tracing::warn!(error = %with_sources(&error), "cannot read the notification state");
             None
         });
         read.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
@@ -200,10 +200,10 @@ impl Notifications {
     /// An empty map needs no file.
     async fn save<V: Serialize>(&self, file: &str, content: &BTreeMap<String, V>) {
         let path = self.config.data_dir.join(file);
-        let json = (!content.is_empty()).then(|| serde_json::to_vec(content).expect("texts and numbers"));
+        let json = (!content.is_empty()).then(|| serde_json::to_vec(content).expect("strings and numbers always serialise"));
         let saved = blocking(move || json.map_or_else(|| durable::remove(&path), |json| durable::write(&path, &json))).await;
         if let Err(error) = saved {
-            tracing::warn!(error = %with_sources(&error), "cannot save the state of notifications");
+            tracing::warn!(error = %with_sources(&error), "cannot save the notification state");
         }
     }
 }

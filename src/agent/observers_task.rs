@@ -1,4 +1,4 @@
-//! Has the observers of all targets worked out, once for all tasks of this node that need them, and beside the thread that carries Raft where that takes its time.
+//! Computes the observers of all targets once for all tasks, off the main thread if that is slow.
 
 use crate::{
     rules::ClusterState,
@@ -8,16 +8,16 @@ use crate::{
 use std::sync::Arc;
 use tokio::sync::Mutex;
 
-/// Each server takes a hash for each member. So many take some milliseconds.
+/// Each server costs one hash per member. This many take a few milliseconds.
 const MANY: usize = 50_000;
 
-/// The observers as last worked out. Clones share them.
+/// A cache of the observers of all targets. Clones share it.
 #[derive(Clone, Default)]
 pub struct SharedObservers(Arc<Mutex<KnownObservers>>);
 
 impl SharedObservers {
-    /// See [`observers_of_targets`]. While nothing has changed, it returns the same `Arc`. Who asks while they are worked out for another task waits for that
-    /// answer. Cancel-safe: what was not finished is worked out anew.
+    /// Returns the result of [`observers_of_targets`], as the same `Arc` while nothing changes.
+    /// Concurrent callers wait for one computation. Cancel-safe: unfinished work is redone.
     pub async fn of(&self, state: &Arc<ClusterState>, witnesses: &Witnesses) -> Arc<TargetObservers> {
         let mut known = self.0.lock().await;
         if let Some(observers) = known.get(state, witnesses) {
@@ -33,7 +33,8 @@ impl SharedObservers {
         known.put(state, witnesses, observers)
     }
 
-    /// See [`told_weights`]. Who observes is worked out for them only where a check tells weights: others' rules need not wait for it. Cancel-safe, too.
+    /// Returns the weights that checks report. Observers are computed only if some check reports a
+    /// weight, so that other configurations do not wait for them. Cancel-safe.
     pub async fn weights(&self, state: &Arc<ClusterState>, heard: &ObserverReports<'_>) -> Arc<ToldWeights> {
         let mut checks = state.rules.services.values().flat_map(|service| service.all_checks());
         let observers = if checks.any(|check| check.kind.tells_weight()) {
@@ -54,7 +55,7 @@ mod tests {
     };
 
     #[tokio::test]
-    async fn tasks_that_ask_at_once_get_one_answer_however_many_servers_there_are() {
+    async fn concurrent_callers_share_one_result() {
         let mut large = cluster();
         let servers = (0..MANY / large.nodes.len()).map(|n| RealServer { name: name(&format!("s{n}")), ..server(9) });
         service(&mut large.rules).servers = servers.map(|server| (server.name.clone(), server)).collect();

@@ -1,4 +1,5 @@
-//! What only the worker's main loop can do: make a cluster, enter one, go out of it, take the node out of service.
+//! Requests that only the worker's main loop can serve: init, join, leave, withdraw, recover and
+//! restart.
 
 use super::{recovery_task::recover_outside, refusals::wrong, withdraw_task};
 use crate::{
@@ -20,58 +21,46 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// A node that has joined gets the state within a moment; the leader gives it on to one newcomer after the other.
+/// A new node normally gets the state quickly, but the leader serves joining nodes one at a time.
 const SEEN_WITHIN: Duration = Duration::from_secs(20);
 
-/// An order, with where to say how it went.
+/// A request to the worker's main loop, with its reply channel.
 pub enum Order {
-    /// Make a cluster of this level.
+    /// Create a cluster at this level.
     Init(Level, oneshot::Sender<Result<InitAnswer, AdminError>>),
-    /// Enter one.
     Join {
-        /// Whom to ask.
         seeds: Vec<SocketAddr>,
-        /// What lets this node in.
         token: Option<JoinToken>,
-        /// Where the answer goes.
         reply: oneshot::Sender<Result<JoinAnswer, AdminError>>,
     },
-    /// Go out of it.
     Leave {
-        /// By force, or knowing what is lost.
         how: LeaveRequest,
-        /// Where the answer goes.
         reply: oneshot::Sender<Result<(), AdminError>>,
     },
     /// Take the node out of service.
     Withdraw {
-        /// Where the answer goes.
         reply: WithdrawReply,
     },
     /// Rebuild the cluster, from this backup or from this node's replica.
     Recover(Option<Box<Backup>>, RecoverReply),
-    /// End, so that the guard starts the program that is on disk now.
+    /// Exit, so that the guard starts the binary that is now on disk.
     RestartWorker(oneshot::Sender<Result<(), AdminError>>),
 }
 
-/// Where the answer to a recovery goes.
 pub type RecoverReply = oneshot::Sender<Result<RecoverAnswer, AdminError>>;
 
-/// Where the answer to a withdrawal goes.
 pub type WithdrawReply = oneshot::Sender<Result<WithdrawAnswer, AdminError>>;
 
-/// What is said to whoever had this node enter a cluster, once the node shows that it is in it.
+/// The pending reply to `init`, `join` or `recover`, sent once the node sees itself as a member.
 pub enum Entered {
-    /// It made the cluster.
     Made(InitAnswer, oneshot::Sender<Result<InitAnswer, AdminError>>),
-    /// It joined one.
     Joined(JoinAnswer, oneshot::Sender<Result<JoinAnswer, AdminError>>),
-    /// It recovered one from a backup.
     Recovered(RecoverAnswer, RecoverReply),
 }
 
 impl Entered {
-    /// Says it as soon as `raft` has the state with this node in it: whoever asks for the status then finds a member.
+    /// Replies as soon as the replicated state includes this node, so that a following `status`
+    /// shows a member.
     pub fn say_when_seen(self, raft: RaftNode) {
         tokio::spawn(async move {
             let (mut state, id) = (raft.state(), raft.id());
@@ -80,13 +69,13 @@ impl Entered {
         });
     }
 
-    /// Says that the node is a member, but why it cannot start as one.
+    /// Replies that the node is a member but cannot start.
     pub fn cannot_start(self, why: &str) {
         self.say(Err(AdminError::NotStarted(why.to_owned())));
     }
 
     fn say(self, seen: Result<(), AdminError>) {
-        // The API may have given up meanwhile; what was done is done.
+        // The API caller may have timed out; the change stands.
         match self {
             Entered::Made(founded, reply) => drop(reply.send(seen.map(|()| founded))),
             Entered::Joined(membership, reply) => drop(reply.send(seen.map(|()| membership))),
@@ -98,62 +87,54 @@ impl Entered {
 fn not_seen() -> AdminError {
     let seconds = SEEN_WITHIN.as_secs();
     AdminError::Timeout(format!(
-        "this node is a member, but the cluster's state has not reached it within {seconds} s: `lvs-agent status` shows it when it has, and whether a leader is heard"
+        "this node has joined, but did not receive the cluster state within {seconds} s: `lvs-agent status` shows when it arrives and whether a leader is reachable"
     ))
 }
 
-/// What is left to do of an order inside of a cluster.
+/// The work that a request leaves for a running member.
 pub enum Inside {
-    /// Nothing: it made no sense, and was answered.
+    /// The request did not apply and has been answered.
     Answered,
-    /// A member is to take on the CA that a token proves.
+    /// Adopt the CA that a join token authenticates.
     Refresh {
-        /// Whom to ask.
         seeds: Vec<SocketAddr>,
-        /// What proves the CA.
         token: JoinToken,
-        /// Where the answer goes.
         reply: oneshot::Sender<Result<JoinAnswer, AdminError>>,
     },
-    /// It is to go out.
     Leave {
-        /// By force, or knowing what is lost.
         how: LeaveRequest,
-        /// Where the answer goes.
         reply: oneshot::Sender<Result<(), AdminError>>,
     },
-    /// It is to be taken out of service.
     Withdraw {
-        /// Where the answer goes.
         reply: WithdrawReply,
     },
-    /// The cluster is to be recovered.
     Recover(Option<Box<Backup>>, RecoverReply),
-    /// This worker ends; it was answered.
+    /// The worker must exit. The request has been answered.
     End,
 }
 
-/// Says that this worker ends.
+/// Acknowledges a restart request.
 fn ends(reply: oneshot::Sender<Result<(), AdminError>>) {
-    tracing::info!("this worker ends for another one, as an administrator has asked for");
-    // Who asked may have given up.
+    tracing::info!("restarting the worker at an administrator's request");
+    // The caller may have timed out.
     let _ = reply.send(Ok(()));
 }
 
-/// Serves orders while the node is in no cluster. The identity once it is in one, with what is to be said then; `None` when told to stop.
+/// Serves requests while the node is in no cluster. Returns its identity and the pending reply once
+/// it enters one, or `None` if stopped.
 pub async fn outside(
     config: &AgentConfig,
     orders: &mut mpsc::Receiver<Order>,
     stop: &CancellationToken,
 ) -> Option<(NodeIdentity, Entered)> {
-    tracing::info!(node = %config.node, "in no cluster: waiting for `lvs-agent init` or `lvs-agent join SEED --token TOKEN`");
+    tracing::info!(node = %config.node, "not in a cluster: waiting for `lvs-agent init` or `lvs-agent join SEED --token TOKEN`");
     loop {
         // Both are cancel-safe.
         let order = tokio::select! {
             () = stop.cancelled() => return None,
             order = orders.recv() => order?,
         };
-        // The API may have given up meanwhile; what was done is done.
+        // The API caller may have timed out; the change stands.
         match order {
             Order::Init(level, reply) => match init(config, level).await {
                 Ok((identity, founded)) => return Some((identity, Entered::Made(founded, reply))),
@@ -182,7 +163,7 @@ pub async fn outside(
     }
 }
 
-/// Answers an order that makes no sense inside a cluster, and gives back the others.
+/// Rejects requests that do not apply inside a cluster, and returns the others.
 pub fn inside(order: Order, identity: &NodeIdentity) -> Inside {
     let already = || AdminError::InCluster(identity.cluster_id.clone());
     match order {
@@ -200,25 +181,23 @@ pub fn inside(order: Order, identity: &NodeIdentity) -> Inside {
     Inside::Answered
 }
 
-/// What is left to do of an order of a node whose member cannot start.
+/// The work that a request leaves on a node whose member cannot start.
 pub enum NotStartedYet {
-    /// Nothing: it was answered.
+    /// The request has been answered.
     Answered,
-    /// The kernel can be put back all the same.
+    /// The kernel can be restored even without a member.
     Withdraw {
-        /// Where the answer goes.
         reply: WithdrawReply,
     },
-    /// The cluster is to be recovered.
     Recover(Option<Box<Backup>>, RecoverReply),
-    /// This worker ends; it was answered.
+    /// The worker must exit. The request has been answered.
     End,
 }
 
-/// Answers an order of a node whose member cannot start, and gives back what can be done all the same.
+/// Rejects requests that need a running member, and returns the others.
 pub fn not_started(order: Order, why: &str) -> NotStartedYet {
     let error = AdminError::NotStarted(why.to_owned());
-    // Who asked may have given up.
+    // The caller may have timed out.
     match order {
         Order::Init(_, reply) => drop(reply.send(Err(error))),
         Order::Join { reply, .. } => drop(reply.send(Err(error))),
@@ -233,7 +212,6 @@ pub fn not_started(order: Order, why: &str) -> NotStartedYet {
     NotStartedYet::Answered
 }
 
-/// Which cluster, and as whom.
 pub fn membership(identity: &NodeIdentity) -> JoinAnswer {
     JoinAnswer { cluster_id: identity.cluster_id.clone(), node: identity.name.clone() }
 }
@@ -270,8 +248,8 @@ async fn join(config: &AgentConfig, seeds: Vec<SocketAddr>, token: Option<JoinTo
     }
 }
 
-/// The other machines among the seeds that are named, or else among those of agent.toml: this node cannot let itself in. `instead`: what else there
-/// is to do where none is left.
+/// Returns the given seeds, or else those of agent.toml, without this node, which cannot admit
+/// itself. `instead` is appended to the error if none remain.
 pub fn seeds_to_ask(config: &AgentConfig, named: Vec<SocketAddr>, instead: &str) -> Result<Vec<SocketAddr>, AdminError> {
     let are_named = !named.is_empty();
     let seeds = if are_named { named } else { config.seeds.clone() };
@@ -279,30 +257,30 @@ pub fn seeds_to_ask(config: &AgentConfig, named: Vec<SocketAddr>, instead: &str)
     if !others.is_empty() {
         return Ok(others);
     }
-    let todo = "name one, `lvs-agent join ADDRESS --token TOKEN`";
+    let todo = "specify one with `lvs-agent join ADDRESS --token TOKEN`";
     Err(AdminError::Invalid(match own.first() {
         Some(own) if are_named => {
-            format!("{own} is this node itself: a seed is another machine, which is a member already; {todo}{instead}")
+            format!("{own} is this node itself: a seed must be an existing member; {todo}{instead}")
         }
         Some(own) => format!(
-            "`seeds` in agent.toml names only this node itself ({own}): a seed is another machine, which is a member already; {todo}, or add it to `seeds` and restart the agent{instead}"
+            "`seeds` in agent.toml names only this node itself ({own}): a seed must be an existing member; {todo}, or add it to `seeds` and restart the agent{instead}"
         ),
         None => format!(
-            "no seed to ask: a seed is another machine, which is a member already; {todo}, or set `seeds` in agent.toml and restart the agent{instead}"
+            "no seed given: a seed must be an existing member; {todo}, or set `seeds` in agent.toml and restart the agent{instead}"
         ),
     }))
 }
 
-/// Whether a seed is the node at `address`: by its own address, or as the machine that the command runs on.
+/// Returns true if `seed` is the node at `address`, directly or through loopback.
 fn is_own(address: SocketAddr, seed: SocketAddr) -> bool {
     seed == address || (seed.ip().is_loopback() && !address.ip().is_loopback() && seed.port() == address.port())
 }
 
-/// Whoever is asked may yet do it.
+/// The error for a join that timed out. The seed may still complete it.
 pub fn too_late() -> AdminError {
     let seconds = JOIN_DEADLINE.as_secs();
     AdminError::Timeout(format!(
-        "not taken in within {seconds} s: run the same command again, it goes on where this one ended; or ask another member"
+        "not admitted within {seconds} s: run the same command again to resume, or try another seed"
     ))
 }
 

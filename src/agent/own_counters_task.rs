@@ -1,4 +1,4 @@
-//! Has this machine's IPVS count from 0 again, when an administrator wants it (`ipvsadm -Z`).
+//! Resets this machine's IPVS counters at an administrator's request, like `ipvsadm -Z`.
 
 use crate::{
     base::errors::with_sources,
@@ -7,7 +7,7 @@ use crate::{
 };
 use serde::{Deserialize, Serialize};
 
-/// To a member: zero the counters of one service and its servers, or of all.
+/// RPC to zero the counters of one service and its servers, or of all services.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ZeroCounters(pub Option<ServiceKey>);
 
@@ -16,15 +16,15 @@ impl Ask for ZeroCounters {
     type Answer = Result<(), String>;
 }
 
-/// Does it on this machine.
+/// Zeroes the counters on this machine.
 pub async fn zero(ZeroCounters(service): &ZeroCounters) -> Result<(), String> {
     match Ipvs::default().zero(service.as_ref()).await {
         Ok(true) => {
             let service = service.map_or_else(|| "all".to_owned(), |service| service.to_string());
-            tracing::info!(service, "ipvs counters zeroed by an administrator");
+            tracing::info!(service, "administrator zeroed the IPVS counters");
             Ok(())
         }
-        Ok(false) => Err("IPVS is not loaded there".to_owned()),
+        Ok(false) => Err("IPVS is not loaded on that node".to_owned()),
         Err(error) => Err(with_sources(&error)),
     }
 }

@@ -1,4 +1,4 @@
-//! Hands a VIP group over that this node holds, when a director orders it.
+//! Hands over a VIP group that this node holds, at a director's request.
 
 use crate::{
     guard::GuardHandle,
@@ -10,25 +10,26 @@ use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, time::Duration};
 use tokio::{sync::watch, time::timeout};
 
-/// The successor announces the VIP at once; the former holder waits no longer to hear it.
+/// The successor announces the VIP immediately; the former holder waits this long to see that.
 const ANNOUNCED_WITHIN: Duration = Duration::from_secs(1);
-/// By VRRP the successor follows within one interval, which may be long: nobody waits longer for it than that.
+/// A VRRP successor follows within one advertisement interval. This caps the wait for long
+/// intervals.
 const FOLLOWED_WITHIN: Duration = Duration::from_secs(9);
 
-/// To the holder of a VIP group: hand it over to another director.
+/// RPC that asks the holder of a VIP group to hand it to another director.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct MoveVip {
     pub group: VipName,
-    /// The holder itself: by VRRP a router is to follow that is no member.
+    /// The successor. The holder's own id means: yield to a non-member VRRP router.
     pub to: NodeId,
-    /// An administrator wants it, and not the cluster file.
+    /// True for a switchover by an administrator, false for an automatic move.
     pub by_hand: bool,
 }
 
-/// It has let go.
+/// The holder has released the group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct VipMoved {
-    /// For how long nobody had the VIP, if that was seen.
+    /// The time during which no director had the VIP, if it was measured.
     pub nobody_had_it: Option<Duration>,
 }
 
@@ -37,41 +38,41 @@ impl Ask for MoveVip {
     type Answer = Result<VipMoved, String>;
 }
 
-/// This node's guard, as far as it concerns a switchover.
+/// The guard's channels that a switchover uses.
 #[derive(Clone)]
 pub struct OwnVips {
     pub guard: GuardHandle,
     pub ownership: watch::Receiver<Ownership>,
-    /// See [`GuardChannel::switched_over`](crate::guard::GuardChannel::switched_over).
+    /// The latest completed switchover and its measured gap.
     pub switched_over: watch::Receiver<Option<(VipName, Duration)>>,
-    /// See [`NodeState::moved_off`](crate::gossip::NodeState::moved_off).
+    /// The groups that an administrator moved away from this director.
     pub moved_off: watch::Sender<BTreeSet<VipName>>,
 }
 
 impl OwnVips {
-    /// Hands a group over that this node holds. `rules`: what they say of it.
+    /// Hands over a group that this node holds. `rules` is the group's configuration.
     pub async fn hand_over(&self, order: MoveVip, timing: TimingProfile, rules: Option<&VipGroup>) -> Result<VipMoved, String> {
         let MoveVip { group, to, by_hand } = order;
         let (mut ownership, mut seen) = (self.ownership.clone(), self.switched_over.clone());
         seen.mark_unchanged();
         let holds = |ownership: &Ownership| ownership.get(&group).is_some_and(|holding| holding.is_held());
         if !holds(&ownership.borrow()) {
-            return Err(format!("it does not hold VIP group {group} any more"));
+            return Err(format!("it is no longer active for VIP group {group}"));
         }
         let is_by_vrrp = matches!(ownership.borrow().get(&group), Some(Holding::Master { .. }));
         self.guard.switch_over(group.clone(), to).map_err(|gone| gone.to_string())?;
         let patience = timing.ttl() * (OFFERS_WITHIN_TTLS + 1);
         match timeout(patience, ownership.wait_for(|ownership| !holds(ownership))).await {
             Ok(Ok(_)) => {}
-            Ok(Err(_)) => return Err("its guard is gone".to_owned()),
+            Ok(Err(_)) => return Err("its guard process has exited".to_owned()),
             Err(_) => {
                 return Err(format!(
-                    "the other director has not offered to take it within {} ms: it does not answer, is not ready, or hears no majority of the voters",
+                    "the target did not offer to take over within {} ms: it is unreachable, not ready, or cannot reach a majority of the voters",
                     patience.as_millis()
                 ));
             }
         }
-        // By VRRP it comes back as priorities have it.
+        // Under VRRP the priorities decide whether it returns.
         if by_hand && !is_by_vrrp {
             self.moved_off.send_if_modified(|groups| groups.insert(group.clone()));
         }
@@ -92,13 +93,15 @@ impl OwnVips {
     }
 }
 
-/// How soon the successor is heard to announce a group; `None`: a group without addresses is not, and with a MAC address of its own it is announced as from here.
+/// The time within which the successor's announcement is expected. `None` if the group has no
+/// addresses, or has a virtual MAC, whose announcements look like this node's own.
 fn announced_within(group: &VipGroup) -> Option<Duration> {
     let is_heard = !group.addresses.is_empty() && group.virtual_mac().is_none();
     is_heard.then(|| ANNOUNCED_WITHIN + followed_within(group))
 }
 
-/// How much later than by a lease the successor has a group: by a lease it has offered itself before.
+/// The extra time that a VRRP successor needs. A lease successor needs none, because it has offered
+/// beforehand.
 pub fn followed_within(group: &VipGroup) -> Duration {
     group.vrrp.as_ref().map_or(Duration::ZERO, |instance| instance.interval.min(FOLLOWED_WITHIN))
 }
@@ -109,7 +112,7 @@ mod tests {
     use crate::{model::VrrpInstance, rules::fixture::vip};
 
     #[test]
-    fn a_successor_by_vrrp_is_waited_for_longer_and_one_that_cannot_be_heard_is_not() {
+    fn announcement_timeout_depends_on_vrrp_and_mac() {
         let by_vrrp = |instance| VipGroup { vrrp: Some(instance), ..vip("web", 1) };
         let interval = Duration::from_secs(40);
         let within = |group: &VipGroup| announced_within(group).map(|within| within.as_secs());

@@ -1,35 +1,35 @@
-//! Carries gossip that is too long for datagrams to other members, over the connections that Raft keeps.
+//! Sends gossip that is too large for datagrams over the members' TLS connections.
 //!
-//! One parcel at a time for each member, a few members at a time. What finds no room, or does not arrive, is dropped quietly: gossip says it again in its
-//! next round, and by then it may say more.
+//! One message per member is in flight, to a limited number of members. Messages that do not fit or
+//! fail are dropped silently: the next gossip round repeats them.
 
 use crate::{link::parcel::Parcel, model::NodeId, peers::send_parcel, raft::RaftNode};
 use std::collections::BTreeSet;
 use tokio::{sync::mpsc, task::JoinSet};
 use tokio_util::sync::CancellationToken;
 
-/// Members that are sent something at the same time.
+/// Maximum number of members being sent to at once.
 const AT_ONCE: usize = 16;
 
-/// Carries until `shutdown`.
+/// Runs until `shutdown`.
 pub async fn run(raft: RaftNode, mut parcels: mpsc::Receiver<Parcel>, shutdown: CancellationToken) {
     let mut under_way = JoinSet::new();
     let mut members: BTreeSet<NodeId> = BTreeSet::new();
     loop {
-        // Cancel-safe: a parcel that is not taken stays, and so does the end of a task.
+        // Cancel-safe: an untaken message stays queued, and so does a task's result.
         let parcel = tokio::select! {
             () = shutdown.cancelled() => return,
             Some(ended) = under_way.join_next() => {
                 match ended {
                     Ok(member) => members.remove(&member),
-                    // Nobody knows which it was; none of them is waited for again.
+                    // The member is unknown, so unblock all of them.
                     Err(_) => { members.clear(); false }
                 };
                 continue;
             }
             parcel = parcels.recv() => match parcel {
                 Some(parcel) => parcel,
-                // Gossip has ended: its own end is the fault, if it is one.
+                // Gossip has ended, and reports its own failure, if any.
                 None => return shutdown.cancelled().await,
             },
         };
@@ -40,7 +40,7 @@ pub async fn run(raft: RaftNode, mut parcels: mpsc::Receiver<Parcel>, shutdown: 
         under_way.spawn(async move {
             let member = parcel.member;
             if let Err(error) = send_parcel(raft.peers(), raft.directory(), parcel).await {
-                tracing::debug!(node = %member, %error, "gossip was not taken over tls");
+                tracing::debug!(node = %member, %error, "cannot send gossip over TLS");
             }
             member
         });

@@ -1,4 +1,4 @@
-//! How long this director goes on sending to servers that it does not reach while others do (`path_fault_grace`). Pure.
+//! Keeps a server in rotation for `path_fault_grace` when only this director cannot reach it.
 
 use crate::{clock::BootInstant, rules::Target};
 use std::{
@@ -7,20 +7,21 @@ use std::{
     time::Duration,
 };
 
-/// The servers that this director finds down, of the services that give such a fault time to pass.
+/// The servers that this director finds down, in services that have a grace period.
 #[derive(Clone, Debug, Default)]
 pub struct PathGrace(BTreeMap<Target, Fault>);
 
 #[derive(Clone, Copy, Debug)]
 struct Fault {
-    /// Since when the server is found down.
+    /// Since when the server has been found down.
     since: BootInstant,
-    /// Until when it is sent to all the same; `None`: not any more.
+    /// The end of the grace period; `None` once it is over.
     until: Option<BootInstant>,
 }
 
 impl PathGrace {
-    /// Takes in which servers are found down, and for how long from the beginning of that they are sent to all the same.
+    /// Updates the servers found down, each with its grace period, counted from the start of its
+    /// fault.
     pub fn step(&mut self, graces: BTreeMap<Target, Duration>, now: BootInstant) {
         let former = take(&mut self.0);
         let fault = |(target, grace): (Target, Duration)| {
@@ -30,12 +31,12 @@ impl PathGrace {
         self.0 = graces.into_iter().map(fault).collect();
     }
 
-    /// The servers that are sent to all the same.
+    /// The servers that are within their grace period.
     pub fn servers(&self) -> BTreeSet<Target> {
         self.0.iter().filter(|(_, fault)| fault.until.is_some()).map(|(target, _)| target.clone()).collect()
     }
 
-    /// When [`PathGrace::step`] is due though nothing has changed.
+    /// The time at which [`PathGrace::step`] must run even if nothing changes.
     pub fn deadline(&self) -> Option<BootInstant> {
         self.0.values().filter_map(|fault| fault.until).min()
     }
@@ -51,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_is_sent_to_until_its_time_is_over_or_the_others_miss_it_too() {
+    fn grace_ends_on_timeout_or_when_peers_agree() {
         let mut path_grace = PathGrace::default();
         let mut step = |graces: &[(&str, u64)], second| {
             let graces = graces.iter().map(|(server, grace)| (target("http", server), Duration::from_secs(*grace)));
@@ -63,10 +64,10 @@ mod tests {
         assert_eq!(step(&[], 0), sent_to("", None));
         assert_eq!(step(&[("r1", 5)], 1), sent_to("r1", Some(6)));
         assert_eq!(step(&[("r1", 5), ("r2", 5)], 3), sent_to("r1 r2", Some(6)));
-        assert_eq!(step(&[("r1", 5), ("r2", 0)], 4), sent_to("r1", Some(6)), "others do not find r2 up any more");
-        assert_eq!(step(&[("r1", 5), ("r2", 5)], 6), sent_to("r2", Some(8)), "they do again: it has what was left of its time");
+        assert_eq!(step(&[("r1", 5), ("r2", 0)], 4), sent_to("r1", Some(6)), "the others no longer find r2 up");
+        assert_eq!(step(&[("r1", 5), ("r2", 5)], 6), sent_to("r2", Some(8)), "they do again, so the rest of its grace applies");
         assert_eq!(step(&[("r1", 5), ("r2", 5)], 8), sent_to("", None));
-        assert_eq!(step(&[("r2", 5)], 9), sent_to("", None), "r1 is reached");
-        assert_eq!(step(&[("r1", 5), ("r2", 5)], 10), sent_to("r1", Some(15)), "another fault has its own time");
+        assert_eq!(step(&[("r2", 5)], 9), sent_to("", None), "r1 is reachable again");
+        assert_eq!(step(&[("r1", 5), ("r2", 5)], 10), sent_to("r1", Some(15)), "a new fault gets a new grace period");
     }
 }

@@ -1,4 +1,4 @@
-//! What one task needs to know, made from what the others know. Pure joins of the replicated state and the gossip view.
+//! Pure functions that derive the tasks' inputs from the replicated state and the gossip view.
 
 use crate::{
     config::AgentConfig,
@@ -19,15 +19,16 @@ use std::{
     net::SocketAddr,
 };
 
-/// Why a node that an administrator has withdrawn takes neither traffic nor VIPs.
+/// The reason that a withdrawn node gives for taking neither traffic nor VIPs.
 const WITHDRAWN: &str = "withdrawn by an administrator";
-/// What a node says of one VIP group at most: whether it is in place, who holds it, how fit the node is for it, and that it was moved away.
+/// Maximum gossip entries per VIP group: VIP readiness, holding, fitness, and whether it was moved
+/// away.
 const ENTRIES_OF_A_GROUP: usize = 4;
-/// Why a director never takes a group that names others.
-const NOT_NAMED: &str = "not among the directors that the cluster file names with `only`";
+/// The reason that a director gives for a group whose `only` excludes it.
+const NOT_NAMED: &str = "not listed in the group's `only`";
 
-/// What this node calls each interface that the rules name. The cluster's word counts, translated where agent.toml does so: `[interfaces]` one by
-/// one, `interface` as long as it can only mean one, because all groups are on the same.
+/// Maps each configured interface name to its local name. `[interfaces]` in agent.toml renames them
+/// individually; `interface` applies only if all groups use the same one.
 pub fn interfaces(state: &ClusterState, config: &AgentConfig) -> BTreeMap<String, String> {
     let named = state.rules.interfaces();
     let default = config.interface.as_deref().filter(|_| named.len() == 1);
@@ -35,13 +36,13 @@ pub fn interfaces(state: &ClusterState, config: &AgentConfig) -> BTreeMap<String
     named.into_iter().map(|called| (called.to_owned(), here(called))).collect()
 }
 
-/// What this node calls the interface by which directors tell each other of connections, where the rules name one.
+/// The local name of the connection sync interface, if one is configured.
 pub fn sync_interface(state: &ClusterState, config: &AgentConfig) -> Option<String> {
     let called = state.rules.ipvs.sync.as_ref()?.interface.as_ref()?;
     Some(config.interfaces.get(called).unwrap_or(called).clone())
 }
 
-/// That `interface` in agent.toml means nothing here, where it does not.
+/// Reports an `interface` in agent.toml that is ignored because it is ambiguous.
 pub fn unused_interface(state: &ClusterState, config: &AgentConfig) -> Option<LocalProblem> {
     let interface = config.interface.as_ref()?;
     let named = state.rules.interfaces();
@@ -54,10 +55,12 @@ pub fn unused_interface(state: &ClusterState, config: &AgentConfig) -> Option<Lo
     })
 }
 
-/// Every VIP group with the directors that may hold it, best first: those that it prefers, then the others. Groups begin at different ones of these, so that
-/// several VIPs spread; those that move together by VRRP begin at the same one.
+/// Returns every VIP group with its candidate directors, best first: the preferred ones, then the
+/// rest. Each group starts at a different director to spread the VIPs, except groups in one VRRP
+/// sync group.
 ///
-/// `interfaces`: what they are called on this node. It does not stand for groups that need one of the `absent` ones. Who is in maintenance stands for none.
+/// `interfaces` maps to local names. This node is no candidate for groups that need an `absent`
+/// interface. Nodes in maintenance are no candidates at all.
 pub fn guard_orders(
     state: &ClusterState,
     me: &NodeName,
@@ -91,7 +94,7 @@ pub fn guard_orders(
         .collect()
 }
 
-/// The place of the first group that moves together with this one; `None`: it moves alone.
+/// The position of the first group in this group's VRRP sync group, if it has one.
 fn first_together(groups: &BTreeMap<VipName, VipGroup>, group: &VipGroup) -> Option<usize> {
     let sync = sync_of(group)?;
     groups.values().position(|other| sync_of(other) == Some(sync))
@@ -101,9 +104,11 @@ fn sync_of(group: &VipGroup) -> Option<&SyncName> {
     group.vrrp.as_ref()?.sync.as_ref()
 }
 
-/// Adds to the priorities by VRRP what this node's tracks do. Groups that move together keep the same priority, so that a track of one counts for all of them.
+/// Applies this node's tracks to the VRRP priorities. Groups in a sync group share one priority, so
+/// a track of one affects all.
 ///
-/// `ownership`: where this node is MASTER, and a track has not been looked at yet, the priority is no lower than it was by an earlier worker.
+/// If `ownership` shows this node as MASTER and a track has no result yet, the priority stays at
+/// least as high as under the previous worker.
 pub fn weigh(orders: &mut [GroupOrder], tracks: &[Track], findings: &TrackFindings, ownership: &Ownership) {
     let mut together = BTreeMap::<SyncName, Vec<VipName>>::new();
     for GroupOrder { group, .. } in orders.iter() {
@@ -123,7 +128,8 @@ pub fn weigh(orders: &mut [GroupOrder], tracks: &[Track], findings: &TrackFindin
     }
 }
 
-/// What becomes of packets for a group's VIPs where a director's lease is over and the address is still there: it may be a real server of the group itself.
+/// Decides what happens to a group's packets if the lease expires while the address is still
+/// present. The director may also be a real server of the group.
 fn packets(state: &ClusterState, me: &NodeName, group: &VipName) -> Packets {
     let Some(node) = state.nodes.get(me) else { return Packets::Stop };
     let mut services = state.rules.services.values().filter(|service| service.vip == *group).peekable();
@@ -131,13 +137,14 @@ fn packets(state: &ClusterState, me: &NodeName, group: &VipName) -> Packets {
     let serves = services.any(|service| service.servers.values().any(|server| state.is_at(server, node.addr.ip())));
     match (forwards, serves) {
         (_, true) if node.roles.has(Role::RealServer) => Packets::Take,
-        // Without the VIP it does not forward for the service, either (`belongs_here` in src/reconcile/desired.rs).
+        // A director that serves the group itself has its services in IPVS only while it holds the
+        // VIP.
         (_, true) | (false, false) => Packets::Stop,
         (true, false) => Packets::Forward,
     }
 }
 
-/// Whether this node has a group's VIPs on `lo`, as a real server that is sent packets for them: it silences ARP.
+/// Returns true if this node has the group's VIPs on `lo` as a real server, and so suppresses ARP.
 fn is_silent(state: &ClusterState, me: &NodeName, group: &VipName) -> bool {
     let Some(node) = state.nodes.get(me).filter(|node| node.roles.has(Role::RealServer)) else { return false };
     let is_here = |server: &RealServer| server.forward.needs_vip() && state.is_at(server, node.addr.ip());
@@ -145,8 +152,8 @@ fn is_silent(state: &ClusterState, me: &NodeName, group: &VipName) -> bool {
     services.any(|service| service.servers.values().any(is_here))
 }
 
-/// What keeps this director, `me`, from taking groups: that they are for others only, that their interface is `absent`, what became of its guard's attempts,
-/// or what makes it `unready`.
+/// The reasons why this director cannot take each group: `only`, an `absent` interface, the guard's
+/// failed attempts, or being `unready`.
 pub fn obstacles(
     groups: &[GroupOrder],
     me: &NodeName,
@@ -156,33 +163,33 @@ pub fn obstacles(
 ) -> Obstacles {
     let lacking = groups.iter().filter_map(|GroupOrder { group, .. }| {
         let missing = group.interfaces().into_iter().find(|interface| absent.contains(*interface))?;
-        Some((group.name.clone(), format!("no interface {missing}")))
+        Some((group.name.clone(), format!("interface {missing} is missing")))
     });
     let unready = unready.iter().flat_map(|why| groups.iter().map(|order| (order.group.name.clone(), why.clone())));
     let others = groups.iter().filter(|order| !order.group.preference.allows(me));
     let others = others.map(|order| (order.group.name.clone(), NOT_NAMED.to_owned()));
-    // Later ones replace earlier ones: what is nearest to the cause counts.
+    // Later entries replace earlier ones, so the most specific cause wins.
     unready.chain(refused).chain(lacking).chain(others).collect()
 }
 
-/// That an administrator keeps this director from taking groups, in words.
+/// The reason to report if this director is in maintenance.
 pub fn in_maintenance(state: &ClusterState, me: &NodeName) -> Option<String> {
-    state.is_in_maintenance(me).then(|| format!("in maintenance, until `lvs-agent maintenance off {me}`"))
+    state.is_in_maintenance(me).then(|| format!("in maintenance until `lvs-agent maintenance off {me}`"))
 }
 
-/// Why a director whose guard was told `ready` is not ready, in words; none where it is.
+/// The reason why this director is not ready; `None` if it is.
 pub fn unready(ready: Option<bool>, report: &ReconcileReport) -> Option<String> {
     if ready == Some(true) {
         return None;
     }
     Some(match &report.error {
-        _ if report.ready => "it knows of no server whether it takes traffic".to_owned(),
-        Some(trouble) => format!("its kernel is not as the rules want it: {trouble}"),
-        None => "its kernel does not have the rules yet".to_owned(),
+        _ if report.ready => "waiting for the first health check results".to_owned(),
+        Some(trouble) => format!("cannot program the kernel: {trouble}"),
+        None => "the kernel is not programmed yet".to_owned(),
     })
 }
 
-/// What a node says of itself while an administrator has it out of service: no VIP is in place, it takes none, and it knows of no server.
+/// Adjusts a withdrawn node's state: no VIP is ready, it takes none, and it has no health results.
 pub fn withdrawn(word: NodeState, state: &ClusterState, config: &AgentConfig) -> NodeState {
     let own = config.address.ip();
     let services = state.rules.services.values();
@@ -201,17 +208,17 @@ pub fn withdrawn(word: NodeState, state: &ClusterState, config: &AgentConfig) ->
     }
 }
 
-/// That nobody takes the VIPs of this director, where no other one is heard that is in service.
+/// Returns a warning if this is the last reachable director in service.
 pub fn undirected(state: &ClusterState, view: &ClusterView, me: &NodeName) -> Option<String> {
     let serves = |node: &NodeView| node.live && !node.facts.as_ref().is_some_and(|facts| facts.withdrawn);
     let mut others = view.nodes.iter().filter(|(name, _)| *name != me && !state.is_in_maintenance(name));
     let others = others.any(|(name, node)| state.is_director(name) && serves(node));
     (state.is_director(me) && !others && !state.rules.vips.is_empty()).then(|| {
-        format!("{me} was the last director in service that is heard: nobody holds the VIPs until another one is back, or {me} is restarted")
+        format!("{me} was the last reachable director in service: the VIPs are down until another director returns or {me} is restarted")
     })
 }
 
-/// Who may speak, and with which keys.
+/// The peers that may gossip, and their keys.
 pub fn speakers(state: &ClusterState) -> PeerKeys {
     let members = state.nodes.values().map(|node| (node.id, (node.addr, node.key)));
     let names = state.nodes.values().map(|node| (node.name.clone(), node.id));
@@ -219,51 +226,53 @@ pub fn speakers(state: &ClusterState) -> PeerKeys {
     PeerKeys { keyring, members: members.collect(), names: names.collect(), entries: entries(state) }
 }
 
-/// How many entries a node state may have: one for each server that has a check, and a few for each VIP group.
+/// The limit on entries in a node's state: one per checked server and a few per VIP group.
 fn entries(state: &ClusterState) -> usize {
     let checked = state.rules.services.values().map(|service| service.checked_servers().count());
     checked.sum::<usize>() + ENTRIES_OF_A_GROUP * state.rules.vips.len()
 }
 
-/// The same for guards: they speak from another port.
+/// The guards' addresses and keys. Guards use their own port.
 pub fn guards(speakers: &PeerKeys) -> BTreeMap<NodeId, (SocketAddr, PublicKey)> {
     speakers.members.iter().map(|(id, (addr, key))| (*id, (guard_addr(*addr), *key))).collect()
 }
 
-/// Whether another director that is heard knows of some server whether it takes traffic.
+/// Returns true if another reachable director has health results.
 pub fn informed_directors(state: &ClusterState, view: &ClusterView, me: &NodeName) -> bool {
     let holds_some = |name: &NodeName| state.is_director(name) && !state.is_in_maintenance(name);
     view.nodes.iter().any(|(name, node)| name != me && node.live && node.informed && holds_some(name))
 }
 
-/// Whether another director could take the group now that is fitter for it than this.
+/// Returns true if another director with a higher fitness could take the group now.
 pub fn fitter_director(state: &ClusterState, view: &ClusterView, me: &NodeName, group: &VipName, fitness: Fitness) -> bool {
     view.nodes.iter().filter(|(name, node)| *name != me && node.live && state.is_director(name)).any(|(_, node)| {
         let in_service = node.facts.as_ref().is_some_and(|facts| !facts.withdrawn);
         let of_node = node.less_fit.get(group).map_or(Fitness::WELL, |less| less.fitness);
-        // One that has just started has not said anything of the group yet.
+        // A director that has just started has not reported on the group yet.
         in_service && node.holding.contains_key(group) && !node.obstacles.contains_key(group) && of_node > fitness
     })
 }
 
-/// What the guard is told of readiness, if anything: `in_kernel` where the rules are or not. `waited`: nothing is known of any server, and whether it has
-/// been so for long. Such a director would answer for a VIP and send nobody anywhere, so it leaves that to one that knows more (`others_know`). If
-/// there is none, all are as good as it is.
+/// The readiness to send to the guard; `None` leaves it unchanged.
+///
+/// `in_kernel` is true once the kernel is programmed. `waited` is `Some` while no health result is
+/// known, and true after the timeout. Such a director would claim a VIP and forward nothing, so it
+/// yields to one that has results (`others_know`), if there is one.
 pub fn readiness(in_kernel: bool, waited: Option<bool>, others_know: bool) -> Option<bool> {
     match waited {
         None => Some(in_kernel),
-        // What it was stands: news may be under way.
+        // Keep the previous readiness: results may be on their way.
         Some(false) => None,
         Some(true) => Some(in_kernel && !others_know),
     }
 }
 
-/// What each node's agent says of its VIPs.
+/// The VIP readiness that each node reports.
 pub fn in_place(view: &ClusterView) -> BTreeMap<NodeName, VipsReady> {
     view.nodes.iter().map(|(name, node)| (name.clone(), node.in_place.clone())).collect()
 }
 
-/// VIP groups, each with a node that holds it.
+/// The pairs of a VIP group and a node that holds it.
 pub fn held(view: &ClusterView) -> BTreeSet<(VipName, NodeName)> {
     let each = view.nodes.iter().flat_map(|(name, node)| node.holding.iter().map(move |(vip, holding)| (name, vip, holding)));
     each.filter(|(_, _, holding)| holding.is_held()).map(|(name, vip, _)| (vip.clone(), name.clone())).collect()

@@ -1,4 +1,4 @@
-//! `backup` and `recover`, as the worker carries them out.
+//! The worker's side of `backup` and `recover`.
 
 use super::refusals::wrong;
 use crate::{
@@ -25,7 +25,7 @@ pub async fn backup(raft: &RaftNode, config: &AgentConfig) -> Result<BackupAnswe
     for (fingerprint, certificate) in &state.security.authorities.trusted {
         let authority = files::authority(&config.data_dir, certificate).map_err(|error| internal(&error))?;
         if authority.is_none() && state.security.authorities.issuing == Some(*fingerprint) {
-            let why = "this director does not have the CA's key yet: try again in a moment, or on another director";
+            let why = "this director does not have the CA key yet: try again in a moment, or on another director";
             return Err(AdminError::Refused(why.to_owned()));
         }
         authorities.extend(authority);
@@ -44,7 +44,7 @@ pub async fn prepare_inside(
     backup: Option<Backup>,
 ) -> Result<Recovery, AdminError> {
     if raft.view().borrow().quorum {
-        let why = "the cluster has a leader with a quorum, so there is nothing to recover: `lvs-agent node remove` takes lost nodes out, and `lvs-agent apply` changes the rules";
+        let why = "the cluster has a leader with a quorum, so there is nothing to recover: use `lvs-agent node remove` for lost nodes and `lvs-agent apply` to change the configuration";
         return Err(AdminError::Refused(why.to_owned()));
     }
     let applied = raft.applied().borrow().clone();
@@ -58,7 +58,7 @@ pub async fn prepare_inside(
     Recovery::prepare(config, Some(&applied), backup).await.map_err(failed)
 }
 
-/// Recovers on a node whose member does not run.
+/// Recovers on a node without a running member.
 pub async fn recover_outside(config: &AgentConfig, backup: Option<Backup>) -> Result<(NodeIdentity, RecoverAnswer), AdminError> {
     write(&Recovery::prepare(config, None, backup).await.map_err(failed)?, config)
 }

@@ -1,5 +1,5 @@
-//! Once IPVS begins to hear of connections, or hears again after a silence, has it take in those that other directors have already: the kernel tells of connections
-//! that carry packets alone.
+//! Copies other directors' connections when IPVS sync starts or resumes after a gap. The kernel
+//! itself syncs only connections that carry packets.
 
 use super::{hearings::Hearings, machine_task::Machine};
 use crate::{
@@ -22,26 +22,27 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// A director is asked again for so long after more of its connections have last come in.
+/// Keep retrying a director for this long after the last progress.
 const PATIENCE: Duration = Duration::from_secs(15);
-/// None keeps this one from a VIP for longer, also where it has begun to answer. Kernels before Linux 6.13 take half a minute to list a hundred thousand
-/// connections: those of the other director twice, and this one's, before it is told of them and afterwards.
+/// The longest that a resync keeps this director degraded, even if it is making progress. Kernels
+/// before Linux 6.13 take half a minute to list 100,000 connections, and a resync lists each
+/// director's table twice.
 const LONGEST: Duration = Duration::from_secs(120);
 const AGAIN: Duration = Duration::from_millis(500);
-/// For so long it waits for word of all servers: it comes within a few rounds of gossip.
+/// Time to wait for the health of all servers, which arrives within a few gossip rounds.
 const SERVERS_WITHIN: Duration = Duration::from_secs(5);
 
-/// Fills this machine's table of connections.
+/// Fills this machine's IPVS connection table from the other directors.
 pub struct Refill {
     pub machine: Machine,
     pub raft: RaftNode,
     pub report: watch::Receiver<ReconcileReport>,
-    /// The hearings up to which all is known that others had before.
+    /// The sync restarts up to which the other directors' connections have been copied.
     pub refilled: watch::Sender<Hearings>,
 }
 
 impl Refill {
-    /// Fills it whenever that is due, until `shutdown`.
+    /// Resyncs whenever one is due, until `shutdown`.
     pub async fn run(mut self, shutdown: CancellationToken) {
         loop {
             let starts = self.report.borrow_and_update().hearings;
@@ -52,21 +53,21 @@ impl Refill {
                 let in_time = async {
                     if timeout(LONGEST, &mut refill).await.is_err() {
                         self.refilled.send_replace(hearings.clone());
-                        // The next silence must not wait for ever until it is asked about.
+                        // Give up eventually, so that the next gap gets its own resync.
                         if timeout(LONGEST, refill).await.is_err() {
-                            tracing::warn!("the kernel is too slow to take in all connections of other directors");
+                            tracing::warn!("connection resync abandoned: the kernel is too slow");
                         }
                     }
                 };
-                // What was taken in stays, so that it may end anywhere.
+                // Imported entries stay, so this can be cancelled anywhere.
                 tokio::select! {
                     () = shutdown.cancelled() => return,
                     () = in_time => {}
                 }
             }
-            // Also where they are fewer: a node that is withdrawn counts from 0 again.
+            // Publish lower counts too: a withdrawn node restarts from 0.
             send_news(&self.refilled, hearings);
-            // Cancel-safe: a change that is not seen now is seen by the next `changed`.
+            // Cancel-safe: the next `changed` sees any missed change.
             let changed = tokio::select! {
                 () = shutdown.cancelled() => return,
                 changed = self.report.changed() => changed,
@@ -78,7 +79,7 @@ impl Refill {
         }
     }
 
-    /// The other directors whose connections IPVS has begun to hear of since the last time.
+    /// The other directors whose sync has restarted since the last resync.
     fn unknown_directors(&self, hearings: &Hearings) -> BTreeMap<NodeName, NodeId> {
         let (state, known, me) = (self.machine.state.borrow(), self.refilled.borrow(), &self.machine.me);
         let (others, own): (Vec<_>, Vec<_>) = state.directors().partition(|record| record.name != *me);
@@ -91,7 +92,7 @@ impl Refill {
 
     async fn refill(&self, directors: BTreeMap<NodeName, NodeId>) {
         let begun = Instant::now();
-        // One at a time: more would send the daemon more than its socket holds.
+        // One import at a time: more would overrun the sync daemon's socket.
         let ipvs = Mutex::new(Ipvs::default());
         let from_each = directors.into_iter().map(|director| self.refill_from(director, &ipvs, begun));
         let (mut known, mut missing) = (0, 0);
@@ -99,15 +100,15 @@ impl Refill {
             (known, missing) = (known + filled.known, missing + filled.missing);
         }
         let took_ms = u64::try_from(begun.elapsed().as_millis()).unwrap_or(u64::MAX);
-        tracing::info!(known, missing, took_ms, "took in the connections of other directors");
+        tracing::info!(known, missing, took_ms, "resynced connections from the other directors");
     }
 
-    /// Asks one director until this machine has all connections that it forwards, or for long enough.
+    /// Queries one director until all its connections are imported, or progress stops.
     async fn refill_from(&self, director: (NodeName, NodeId), ipvs: &Mutex<Ipvs>, begun: Instant) -> Filled {
         let mut progress = Progress::default();
         loop {
             let mut asked = self.machine.ask(&self.raft, [director.clone()].into(), Question::Connections).await;
-            let (node, answer) = asked.pop().expect("whoever is asked has an answer, if only an error");
+            let (node, answer) = asked.pop().expect("every queried node has a result");
             let taken_in = self.take_in(answer, ipvs).await;
             if progress.goes_on(taken_in.as_ref().ok(), begun.elapsed()) {
                 sleep(AGAIN).await;
@@ -115,8 +116,8 @@ impl Refill {
             }
             match taken_in {
                 Ok(Filled { missing: 0, .. }) => {}
-                Ok(Filled { missing, .. }) => tracing::warn!(%node, missing, "connections of this director are missing here"),
-                Err(error) => tracing::warn!(%node, error, "the connections that this director forwards are not known here"),
+                Ok(Filled { missing, .. }) => tracing::warn!(%node, missing, "some connections of this director could not be resynced"),
+                Err(error) => tracing::warn!(%node, error, "cannot resync connections from this director"),
             }
             return progress.filled;
         }
@@ -125,25 +126,27 @@ impl Refill {
     async fn take_in(&self, answer: Result<Answer, String>, ipvs: &Mutex<Ipvs>) -> Result<Filled, String> {
         let packed = answer.and_then(Answer::connections)?;
         let connections = blocking(move || packed.unpack()).await.map_err(|error| with_sources(&error))?;
-        // After a start, services have no servers before gossip has told of them, and IPVS takes in no connection to a server that it does not have.
+        // After a start, services are empty until health results arrive, and IPVS ignores
+        // connections to servers that it lacks.
         let mut report = self.report.clone();
         let _ = timeout(SERVERS_WITHIN, report.wait_for(|report| !report.decisions.iter().any(is_awaited))).await;
         ipvs.lock().await.take_in(connections, Intake::Refill).await.map_err(|error| with_sources(&error))
     }
 }
 
-/// How the connections of one director come in.
+/// The progress of a resync from one director.
 #[derive(Debug, Default)]
 struct Progress {
-    /// What became of those that it told last.
+    /// The result of the latest import.
     filled: Filled,
-    /// So few were missing at best, and when that was so for the first time, counted from the beginning.
+    /// The fewest connections missing so far, and the elapsed time when that was first reached.
     best: Option<usize>,
     best_since: Duration,
 }
 
 impl Progress {
-    /// Takes note of what became of an answer, `None` if there was none, and of the time since the beginning. Returns whether the director is asked again.
+    /// Records an import, or `None` for a failed attempt. Returns true if the director should be
+    /// queried again.
     fn goes_on(&mut self, filled: Option<&Filled>, elapsed: Duration) -> bool {
         if let Some(filled) = filled {
             self.filled = *filled;
@@ -155,7 +158,7 @@ impl Progress {
     }
 }
 
-/// Whether a server is out only because nothing has been heard of it yet.
+/// Returns true if a server is out only because its health is not known yet.
 fn is_awaited(decision: &Decision) -> bool {
     matches!(decision.presence, Presence::Out(OutReason::NotJudged | OutReason::NoWord(_)))
 }
@@ -164,7 +167,7 @@ fn is_awaited(decision: &Decision) -> bool {
 mod tests {
     use super::*;
 
-    /// Whether a director is asked again after each of these answers, of which each is how many connections were missing then, or `None`, and after how many seconds.
+    /// Whether to retry after each attempt, given as (connections missing, elapsed seconds).
     fn asked_again(answers: &[(Option<usize>, u64)]) -> Vec<bool> {
         let mut progress = Progress::default();
         let again = answers.iter().map(|(missing, seconds)| {
@@ -175,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_director_is_asked_until_nothing_is_missing() {
+    fn retries_until_nothing_is_missing() {
         assert_eq!(
             asked_again(&[(None, 1), (Some(80), 90), (Some(40), 104), (None, 118), (Some(0), 118)]),
             [true, true, true, true, false]
@@ -183,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn a_director_is_given_up_when_no_more_comes_in() {
+    fn gives_up_without_progress() {
         assert_eq!(asked_again(&[(None, 1), (None, 14), (None, 15)]), [true, true, false]);
         assert_eq!(asked_again(&[(Some(80), 2), (Some(80), 16), (Some(90), 17)]), [true, true, false]);
     }

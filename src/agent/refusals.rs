@@ -1,12 +1,12 @@
-//! How a failure of this agent reads to an operator.
+//! Converts internal errors to admin API errors.
 
 use crate::{api::AdminError, base::errors::with_sources, raft::ProposeError};
 
-/// How a proposal's failure reads to an operator.
+/// Converts a failed Raft proposal.
 pub fn refused(error: ProposeError) -> AdminError {
     match error {
         ProposeError::Refused(refusal) => refusal.into(),
-        // It says how long it is, and how long it may be.
+        // The source error gives the size and the limit.
         ProposeError::TooLong(_) => AdminError::Invalid(with_sources(&error)),
         ProposeError::NeedsLevel(_) => AdminError::Refused(error.to_string()),
         ProposeError::NotSeen => AdminError::Timeout(error.to_string()),
@@ -14,7 +14,7 @@ pub fn refused(error: ProposeError) -> AdminError {
     }
 }
 
-/// A refusal with everything that caused it.
+/// A refusal whose message includes the error's whole cause chain.
 pub fn wrong(error: &dyn std::error::Error) -> AdminError {
     AdminError::Refused(with_sources(error))
 }

@@ -1,8 +1,9 @@
-//! Takes VIP groups that prefer this director to their holder, once it has been able to hold them for long enough, and, where the rules say so, one of a
-//! director that has more. By VRRP it takes those of a MASTER that is less fit, which this director would leave alone otherwise.
+//! Moves VIP groups to this director when they prefer it, when rebalancing calls for it, or when
+//! their VRRP MASTER is degraded.
 //!
-//! Each director does that for itself: all know which one is to take a group next, so that no two want it. It asks the holder
-//! as an administrator's switchover does, and nothing moves unless it can take the group.
+//! Each director acts for itself. All compute the same next move, so no two compete for a group.
+//! The taker sends the holder the same request as a switchover, and nothing moves unless it can
+//! take the group.
 
 use super::{
     machine_task::Machine,
@@ -20,17 +21,16 @@ use std::time::Duration;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-/// Between two looks at what others say: it changes all the time.
+/// Debounce interval for the gossip view, which changes constantly.
 const REST: Duration = Duration::from_millis(500);
 
-/// What there is to go by.
 pub struct Relocation {
     pub machine: Machine,
     pub raft: RaftNode,
 }
 
 impl Relocation {
-    /// Takes groups until `shutdown`.
+    /// Runs until `shutdown`.
     pub async fn run(mut self, shutdown: CancellationToken) {
         let (mut awaited, mut failing) = (AwaitedMoves::default(), Repeats::default());
         loop {
@@ -42,7 +42,7 @@ impl Relocation {
             wanted.extend(reliefs(&state, &view));
             wanted.retain(|wish| wish.what.to == self.machine.me);
             if let Some(due) = awaited.step(wanted, BootClock.now()) {
-                // What the holder was told it carries out, whoever waits for its answer.
+                // Cancel-safe: the holder carries out the request even if the caller stops waiting.
                 let taken = tokio::select! {
                     () = shutdown.cancelled() => return,
                     taken = self.take(&due, &state) => taken,
@@ -51,11 +51,11 @@ impl Relocation {
                 match taken {
                     Ok(()) => {
                         failing.over(&group);
-                        tracing::info!(vip = %group, %from, %to, "vip taken from its holder");
+                        tracing::info!(vip = %group, %from, %to, "relocated a VIP group to this director");
                     }
                     Err(error) => {
                         if let Some(times) = failing.due(&group, &error, BootClock.now()) {
-                            tracing::warn!(vip = %group, %from, %to, error, times, "vip does not come from its holder");
+                            tracing::warn!(vip = %group, %from, %to, error, times, "cannot relocate a VIP group to this director");
                         }
                     }
                 }
@@ -67,7 +67,7 @@ impl Relocation {
                     None => std::future::pending().await,
                 }
             };
-            // Watches keep what they have not delivered, so all arms are cancel-safe.
+            // All arms are cancel-safe, since a watch keeps unseen changes.
             tokio::select! {
                 () = shutdown.cancelled() => return,
                 changed = self.machine.state.changed() => if changed.is_err() { return },
@@ -82,14 +82,15 @@ impl Relocation {
     }
 
     async fn take(&self, wanted: &Move, state: &ClusterState) -> Result<(), String> {
-        let from = state.nodes.get(&wanted.from).ok_or("its holder is no member any more")?;
+        let from = state.nodes.get(&wanted.from).ok_or("the active director is no longer a member")?;
         self.machine.handovers.prepare(&from.name, &self.machine.me, [wanted.group.clone()].into()).await;
         let order = MoveVip { group: wanted.group.clone(), to: self.raft.id(), by_hand: false };
         self.machine.hand_over(&self.raft, (&from.name, from.id), order).await?;
         Ok(())
     }
 
-    /// What an administrator has moved away from here stays away until this director has it again, or was out of service.
+    /// Forgets an administrator's move away from here once this director holds the group again or
+    /// has been out of service.
     fn forget_moves_by_hand(&self, state: &ClusterState) {
         let OwnVips { ownership, moved_off, .. } = &self.machine.vips;
         if moved_off.borrow().is_empty() {

@@ -1,8 +1,8 @@
-//! Reports on this node's replica of the cluster's state, and repairs it after a disk was restored.
+//! Reports on this node's replica of the cluster state, and repairs it after a disk was restored.
 //!
-//! Raft itself brings a replica up to date that only lags. Two cases need a new log instead: a
-//! follower whose history differs from the leader's takes the leader's state, and a sole voter that
-//! has lost committed entries takes the state of a director that still has them.
+//! Raft itself updates a replica that merely lags. Two cases need a new log instead: a follower
+//! whose history differs from the leader's takes the leader's state, and a sole voter that has lost
+//! committed entries takes the state of a director that still has them.
 
 use super::standing::{Comparison, Standing};
 use crate::{
@@ -30,16 +30,16 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// Between two comparisons. A state that has rested this long is hashed.
+/// The interval between comparisons. A state that is unchanged for this long is hashed.
 const TICK: Duration = Duration::from_secs(1);
-/// While the state keeps changing, its index is gossiped every so many ticks.
+/// While the state keeps changing, its index is gossiped once in this many ticks.
 const BUSY_TICKS: u32 = 10;
-/// Between two rounds in which a sole voter asks the other directors.
+/// The interval at which a sole voter polls the other directors.
 const POLL: Duration = Duration::from_secs(3);
-/// Their time to answer. At its start, a director that hears no leader takes no VIP before that.
+/// The timeout of such a poll. A starting director without a leader takes no VIP before it ends.
 const POLL_DEADLINE: Duration = Duration::from_secs(1);
 
-/// Between two calls of a starting director to one that is ahead of it.
+/// The interval at which a starting director polls one that is ahead of it.
 const CATCH_UP_POLL: Duration = Duration::from_millis(100);
 
 /// The status of this node's replica, as input to the fan-out.
@@ -47,28 +47,25 @@ const CATCH_UP_POLL: Duration = Duration::from_millis(100);
 pub struct Replica {
     /// The part that is published by gossip.
     pub facts: ReplicaFacts,
-    /// The node may act on it: since its start, it has heard a leader or asked the other directors.
+    /// True once the node may act on its replica: it has reached a leader or polled the other
+    /// directors.
     pub checked: bool,
-    /// Other members say that this node was removed, which its replica does not show.
+    /// Other members report that this node was removed, although its replica does not show that.
     pub removed: bool,
 }
 
-/// The task's inputs and outputs.
 pub struct ReplicaWatch {
-    /// This node's Raft.
     pub raft: RaftNode,
-    /// The other nodes' reports.
     pub view: watch::Receiver<Arc<ClusterView>>,
-    /// Publishes this node's replica status.
     pub replica: watch::Sender<Replica>,
-    /// The worker stops its Raft, installs this log and ends.
+    /// Makes the worker stop Raft, install this log and exit.
     pub replace: mpsc::Sender<Replacement>,
 }
 
 impl ReplicaWatch {
     /// Runs until `shutdown`.
     pub async fn run(self, shutdown: CancellationToken) {
-        // Cancel-safe, all: nothing is written here.
+        // All arms are cancel-safe: nothing is written here.
         let replacement = tokio::select! {
             () = shutdown.cancelled() => return,
             replacement = self.compare() => replacement,
@@ -104,7 +101,7 @@ impl ReplicaWatch {
                     (facts.applied, facts.hash) = (index, hash);
                 }
                 (facts.behind, facts.differs) = (judgement.behind, judgement.differs);
-                // Rounded, so that not every commit is news.
+                // Rounded, so that not every commit causes gossip.
                 facts.slow_disk_ms = self.raft.slow_disk().and_then(|took| u64::try_from(took.as_millis() / 100 * 100).ok());
                 *removed |= self.raft.peers().removed().borrow().is_some();
             });
@@ -130,7 +127,7 @@ impl ReplicaWatch {
         };
         let leader = raft.leader.filter(|_| raft.quorum);
         let trusted = applied.state.directors().map(|node| node.id).chain(leader);
-        // A leader that a majority of several voters has elected lacks nothing.
+        // A leader elected by a majority of several voters has every committed entry.
         let is_authority = leader == Some(me) && raft.voters.len() > 1;
         let furthest = trusted.filter(|_| !is_authority).filter_map(report).map(|report| report.applied).max().unwrap_or(0);
         let conflict = self.raft.last_conflict().filter(|(_, at)| BootClock.now().saturating_since(*at) < POLL).map(|(id, _)| id);
@@ -144,25 +141,25 @@ impl ReplicaWatch {
         (seen, conflict.or(leader))
     }
 
-    /// `None`: the leader's report was only late.
+    /// Fetches the leader's state. Returns `None` if the leader's report was merely late.
     async fn resync(&self, leader: NodeId, conflict: bool) -> Result<Option<Replacement>, String> {
-        let addr = self.raft.directory().address_of(leader).ok_or("its address is not known")?;
+        let addr = self.raft.directory().address_of(leader).ok_or("address unknown")?;
         let own = self.raft.applied().borrow().clone();
         let theirs = self.raft.fetch_state(leader, addr).await?;
         if !conflict && (theirs.index > own.index() || (theirs.index == own.index() && theirs.state == *own.state)) {
             return Ok(None);
         }
         let (own_revision, revision) = (own.state.revision, theirs.state.revision);
-        tracing::warn!(%leader, own_revision, revision, "this node's state differs from the leader's and is replaced by it");
+        tracing::warn!(%leader, own_revision, revision, "this node's state differs from the leader's: replacing it");
         Ok(Some(theirs.replacement))
     }
 
-    /// A sole voter has no majority that would show it what it has lost, so it asks.
+    /// A sole voter has no majority to reveal lost entries, so it polls the other directors.
     async fn poll_directors(&self) -> Replacement {
         let (me, mut view) = (self.raft.id(), self.raft.view());
         // The state at which this node began to accept changes.
         let mut baseline: Option<Arc<ClusterState>> = None;
-        // Here and below, a Raft that has ended is reported elsewhere.
+        // Here and below, a Raft failure is reported elsewhere.
         let _ = view.wait_for(|view| view.loaded).await;
         if !view.borrow().voters.iter().eq([&me]) {
             let knows_of_recovery = AtomicBool::new(false);
@@ -173,7 +170,7 @@ impl ReplicaWatch {
                     pending::<()>().await;
                 }
             };
-            // Cancel-safe, both: a leader is bringing this node up to date by then.
+            // Both arms are cancel-safe: by then a leader is updating this node.
             tokio::select! {
                 () = self.wait_while_outdated(&knows_of_recovery) => {}
                 () = has_current_leader => {}
@@ -187,13 +184,13 @@ impl ReplicaWatch {
             }
             let state = self.raft.state().borrow().clone();
             let newer = self.newest_replica(&state).await.filter(|newer| newer.is_recovered || newer.revision >= state.revision);
-            // An administrator's changes since this start count more, also if a lost entry had the same id.
+            // Changes made since this start take precedence, even if a lost entry had the same id.
             let is_unchanged = baseline.as_ref().is_none_or(|then| has_same_settings(then, &state));
             if let Some(newer) = newer.filter(|newer| newer.is_recovered || is_unchanged) {
                 match self.raft.fetch_state(newer.id, newer.addr).await {
                     Ok(theirs) => {
                         let (own_revision, revision) = (state.revision, theirs.state.revision);
-                        tracing::warn!(director = %newer.id, own_revision, revision, "this voter has lost committed entries and takes another director's state");
+                        tracing::warn!(director = %newer.id, own_revision, revision, "this voter has lost committed entries: restoring another director's state");
                         return theirs.replacement;
                     }
                     Err(why) => tracing::warn!(director = %newer.id, why, "cannot fetch a newer state"),
@@ -215,7 +212,7 @@ impl ReplicaWatch {
             let state = self.raft.state().borrow().clone();
             let newer = if state.is_director(self.raft.name()) { self.newest_replica(&state).await } else { None };
             knows_of_recovery.fetch_or(newer.as_ref().is_some_and(|newer| newer.is_recovered), Relaxed);
-            // Without a leader a lag may last, and then `standing` decides.
+            // Without a leader the lag may persist; the periodic comparison then takes over.
             if newer.is_none_or(|newer| !newer.is_recovered && Instant::now() >= until) {
                 return;
             }
@@ -223,7 +220,7 @@ impl ReplicaWatch {
         }
     }
 
-    /// Only directors are believed: they have the CA's key, and could take the cluster over anyway.
+    /// Only directors are trusted: they have the CA key and could take over the cluster anyway.
     async fn newest_replica(&self, state: &ClusterState) -> Option<NewerReplica> {
         let (me, directory) = (self.raft.id(), self.raft.directory());
         let known = state.directors().filter(|node| node.id != me);

@@ -1,4 +1,4 @@
-//! A member's tasks, once they run: until the worker is told to stop, the node leaves, or something ends that must not.
+//! Supervises a running member until the worker stops, the node leaves, or a task fails.
 
 use super::{
     handover::{self, Handovers},
@@ -29,40 +29,40 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// How long tasks other than Raft may take to end.
+/// The time that tasks other than Raft get to stop.
 const STOP: Duration = Duration::from_secs(1);
 
-/// How long a node that leaves goes on answering after the cluster has let it go, and one that is withdrawn after it has said so.
+/// The time that a node keeps serving after it has left or announced its withdrawal.
 const DRAIN: Duration = Duration::from_secs(1);
 
-/// How a member's time ended.
+/// The way in which a member stopped.
 pub enum Ended {
-    /// Told to stop; it is a member still.
+    /// Stopped on request; the node is still a member.
     Stopped,
-    /// It is no member any more.
+    /// The node has left the cluster.
     Left {
-        /// Where the answer goes, once the node says of itself that it is in no cluster.
+        /// Answered once the node reports that it is in no cluster.
         reply: oneshot::Sender<Result<(), AdminError>>,
-        /// Whether everything was put back.
+        /// The result of the cleanup.
         answer: Result<(), AdminError>,
     },
 }
 
-/// What keeps this node's kernel as the rules want it.
+/// A handle to the reconcile task.
 pub struct ReconcileTask {
-    /// `None` on a node that is withdrawn.
+    /// `None` on a withdrawn node.
     pub(super) running: Option<JoinHandle<()>>,
     pub(super) stop: CancellationToken,
-    /// What is said of the kernel, also when nothing keeps it any more.
+    /// Kept so that the kernel's state can be reported after the task has stopped.
     pub(super) report: watch::Sender<ReconcileReport>,
 }
 
 impl ReconcileTask {
-    /// Ends it for good, and puts the kernel back. How many changes that took.
+    /// Stops the task for good and restores the kernel. Returns the number of changes.
     async fn end(&mut self, config: &AgentConfig) -> Result<usize, AdminError> {
         self.stop.cancel();
         if let Some(running) = self.running.take() {
-            // How it ended makes no difference to what is left to do.
+            // The cleanup is the same however the task ended.
             let _ = running.await;
         }
         let done = put_back(config).await;
@@ -84,30 +84,29 @@ pub struct Running {
     pub(super) guard: GuardHandle,
     pub(super) key_files: Arc<Mutex<()>>,
     pub(super) renew_now: Arc<Notify>,
-    /// A log that is to replace this node's; see `replica_task`.
+    /// Logs with which the replica task wants this node's log replaced.
     pub(super) replacements: mpsc::Receiver<Replacement>,
     pub(super) handovers: Handovers,
-    /// See [`Wires::ending`](super::wires::Wires::ending).
+    /// Cancelled when the whole agent stops, not only this worker.
     pub(super) ending: CancellationToken,
     pub(super) shutdown: CancellationToken,
 }
 
 impl Running {
-    /// Runs until told to stop, until an order to leave has been carried out, or until a task ends that must not.
-    ///
-    /// # Errors
-    /// Why it does not go on; the worker should end and be started again.
+    /// Runs until stopped, until the node has left, or until a task fails. After an error the
+    /// worker should exit and be restarted.
     pub async fn until_ended(
         mut self,
         orders: &mut mpsc::Receiver<Order>,
         stop: &CancellationToken,
     ) -> Result<Ended, MemberError> {
         if *self.withdrawn.borrow() {
-            // By a worker before this one. It is said where it failed.
+            // A previous worker was withdrawn. Any failure is logged where it happens.
             let _ = self.kernel.end(&self.config).await;
         }
         let ended = loop {
-            // All arms are cancel-safe: a fault stays, and so does an order that is not taken. Where Raft ended, others may have ended because of it.
+            // All arms are cancel-safe: faults and untaken requests stay. Raft comes first, since
+            // its failure may have ended other tasks.
             let order = tokio::select! {
                 biased;
                 () = stop.cancelled() => {
@@ -128,7 +127,7 @@ impl Running {
             match orders::inside(order, &self.identity) {
                 Inside::Answered => {}
                 Inside::Refresh { seeds, token, reply } => {
-                    // The API may have given up meanwhile; what was done is done.
+                    // The API caller may have timed out; the change stands.
                     let refreshed = self.refresh(seeds, &token).await;
                     let _ = reply.send(refreshed.map(|()| orders::membership(&self.identity)));
                 }
@@ -145,7 +144,7 @@ impl Running {
                 }
                 Inside::End => break Ok(Ended::Stopped),
                 Inside::Withdraw { reply } => {
-                    // The API may have given up meanwhile; what was done is done.
+                    // The API caller may have timed out; the change stands.
                     let _ = reply.send(self.withdraw().await);
                 }
                 Inside::Leave { how, reply } => match self.leave(how).await {
@@ -163,7 +162,7 @@ impl Running {
         ended
     }
 
-    /// When the whole agent ends, the VIPs have just moved, and their new holders need this table.
+    /// When the whole agent stops, the VIPs have just moved, and their new holders need this table.
     async fn stop(&self) {
         let is_ending = self.ending.is_cancelled() && !*self.withdrawn.borrow();
         if is_ending {
@@ -175,26 +174,28 @@ impl Running {
         }
     }
 
-    /// Takes on the CA that a token names, with a certificate from it; what the state here says of CAs waits until it has caught up.
+    /// Adopts the CA that a token names and gets a certificate from it. The CAs in the local state
+    /// are ignored until it has caught up.
     async fn refresh(&self, seeds: Vec<SocketAddr>, token: &JoinToken) -> Result<(), AdminError> {
         if self.config.tls.is_some() {
-            return Err(AdminError::Invalid("certificates of your own ca ([tls] in agent.toml) need no token".to_owned()));
+            return Err(AdminError::Invalid("with an external CA ([tls] in agent.toml), nodes need no token".to_owned()));
         }
         let seeds = orders::seeds_to_ask(&self.config, seeds, "")?;
         let asked = tokio::time::timeout(JOIN_DEADLINE, self.cluster.rejoin(&seeds, token)).await;
         let chain = asked.map_err(|_| orders::too_late())?.map_err(|error| wrong(&error))?;
         let dir = &self.config.data_dir;
         let _turn = self.key_files.lock().await;
-        // The CA first: a certificate of one that is not trusted would be replaced at once.
+        // Save the CA first: a certificate from an untrusted CA would be replaced at once.
         let pinned: Vec<Vec<u8>> = chain.iter().skip(1).cloned().collect();
         let written = files::save_ahead(dir, &pinned).and_then(|()| files::save_certificate(dir, &chain));
         written.map_err(|error| AdminError::Internal(with_sources(&error)))?;
-        tracing::info!(node = %self.config.node, "a join token has proved the cluster's new ca to this node");
+        tracing::info!(node = %self.config.node, "adopted the cluster's new CA from a join token");
         self.renew_now.notify_one();
         Ok(())
     }
 
-    /// Takes this node out of service, and puts the kernel back. It stays a member that votes and is heard.
+    /// Takes this node out of service and restores the kernel. It remains a member, and still votes
+    /// and gossips.
     async fn withdraw(&mut self) -> Result<WithdrawAnswer, AdminError> {
         let node = self.config.node.clone();
         tracing::info!(%node, "withdrawn by an administrator");
@@ -205,19 +206,21 @@ impl Running {
         self.guard.withdraw().await.map_err(|gone| AdminError::Internal(gone.to_string()))?;
         self.handovers.linger().await;
         if is_first {
-            // As for a node that leaves. What directors forward is not to be heard from them.
+            // As when leaving, let requests finish. Directors do not report what they still
+            // forward.
             tokio::time::sleep(DRAIN).await;
         }
         let changes = self.kernel.end(&self.config).await?;
         Ok(WithdrawAnswer { node, withdrawn: true, changes, warnings })
     }
 
-    /// Goes out of the cluster while the others can still be told; puts the kernel back. By `force`, without telling anybody.
+    /// Leaves the cluster through Raft, or with `force` without notifying it, and releases the
+    /// VIPs.
     async fn leave(&self, how: LeaveRequest) -> Result<(), AdminError> {
         let LeaveRequest { force, confirmed } = how;
         tracing::info!(node = %self.config.node, force, "leaving the cluster");
         let alone = self.cluster.raft().state().borrow().nodes.keys().eq([&self.config.node]);
-        // Whoever was removed has nobody to ask any more; what is left to do is here.
+        // A removed node has no cluster to notify; only the local cleanup remains.
         let removed = self.cluster.raft().view().borrow().refused.is_some();
         if !removed && !force {
             self.may_go(alone, confirmed)?;
@@ -232,7 +235,7 @@ impl Running {
             gone.map_err(|error| or_by_force(refused(error)))?;
         }
         self.guard.leave().await.map_err(|gone| AdminError::Internal(gone.to_string()))?;
-        // The directors hear of it with the next heartbeat; requests that this node has begun to answer may end.
+        // The directors learn of it with the next heartbeat; let requests in progress finish.
         tokio::time::sleep(DRAIN).await;
         Ok(())
     }
@@ -251,25 +254,26 @@ impl Running {
         }
     }
 
-    /// The second half of leaving: nothing of the cluster stays on this machine.
+    /// The second half of leaving: removes all cluster state from this machine.
     async fn left(&mut self) -> Result<(), AdminError> {
         let withdrawn = self.kernel.end(&self.config).await.map(drop);
-        // Scripts are told that this node has nothing to do with VIPs any more, as when the agent ends.
+        // Notifies the hook scripts, as when the agent stops.
         self.ending.cancel();
         self.stop_tasks().await;
-        // The fan-out may have named the VIP groups again since the first order. The guard would then
-        // go on removing their addresses from this machine. If it is gone, the worker ends anyway.
+        // The fan-out may have sent the VIP groups again since the first request, and the guard
+        // would then keep removing their addresses from this machine. If the guard is gone, the
+        // worker exits anyway.
         let _ = self.guard.leave().await;
         let forgotten = NodeIdentity::forget(&self.config.data_dir).map_err(|error| AdminError::Internal(with_sources(&error)));
         let events = events::forget(&self.config.data_dir).map_err(|error| AdminError::Internal(with_sources(&error)));
         let answer = withdrawn.and(forgotten).and(events);
         if let Err(error) = &answer {
-            tracing::error!(%error, "left the cluster, but not everything could be put back");
+            tracing::error!(%error, "left the cluster, but the cleanup is incomplete");
         }
         answer
     }
 
-    /// Gossip says goodbye, the kernel is left as it is, Raft hands over and closes its log.
+    /// Stops gossip with a goodbye and shuts Raft down cleanly. Leaves the kernel as it is.
     async fn stop_tasks(&self) {
         self.shutdown.cancel();
         if tokio::time::timeout(STOP, self.tasks.all_ended()).await.is_err() {
@@ -279,11 +283,11 @@ impl Running {
     }
 }
 
-/// What nobody can be asked for can still be done here.
+/// Adds a hint about `--force` to a quorum error.
 fn or_by_force(error: AdminError) -> AdminError {
     match error {
         AdminError::NoQuorum(why) => AdminError::NoQuorum(format!(
-            "{why}; if this cluster is no more, or will never hear this node again: `lvs-agent leave --force` cleans up here without asking anybody"
+            "{why}; if the cluster no longer exists or is permanently unreachable, `lvs-agent leave --force` cleans up locally"
         )),
         other => other,
     }

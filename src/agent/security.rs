@@ -1,4 +1,5 @@
-//! An administrator's changes of who may speak: tokens, members, keys, CAs, remote identities. Each is one proposal.
+//! Handles administrators' changes to tokens, members, keys, CAs and remote identities. Each is one
+//! Raft proposal.
 
 use super::{member::Member, refusals::wrong};
 use crate::{
@@ -16,7 +17,7 @@ use crate::{
 };
 use std::{collections::BTreeSet, time::Duration};
 
-/// Where what is asked for can be done.
+/// Fails, naming the directors, unless this node is one.
 pub fn must_be_director(state: &ClusterState, me: &NodeName) -> Result<(), AdminError> {
     let directors: Vec<&NodeName> = state.directors().map(|node| &node.name).collect();
     if directors.contains(&me) {
@@ -24,7 +25,7 @@ pub fn must_be_director(state: &ClusterState, me: &NodeName) -> Result<(), Admin
     }
     let names: Vec<String> = directors.iter().map(ToString::to_string).collect();
     Err(AdminError::Refused(format!(
-        "only directors change the cluster: run this on {}, or with --server at one of them and an admin's certificate",
+        "only directors can change the cluster: run this on {}, or use --server with an admin certificate",
         if names.is_empty() { "a director".to_owned() } else { names.join(" or ") }
     )))
 }
@@ -37,13 +38,13 @@ fn unix_s() -> u64 {
     BootClock.unix_now().as_secs()
 }
 
-/// The CA that signs; clusters with somebody else's CA have none.
+/// The issuing CA. Clusters with an external CA have none.
 fn issuing(state: &ClusterState) -> Result<Fingerprint, AdminError> {
-    let elsewhere = "this cluster's certificates come from your own ca ([tls] in agent.toml): make them there; nodes join with their certificate, without a token";
+    let elsewhere = "this cluster uses an external CA ([tls] in agent.toml): issue certificates there; nodes join with their certificate and need no token";
     state.security.authorities.issuing.ok_or_else(|| AdminError::Invalid(elsewhere.to_owned()))
 }
 
-/// Makes a join token; its secret is told once and kept nowhere.
+/// Creates a join token. Its secret is returned once and never stored.
 pub async fn make_token(member: &Member, me: &NodeName, request: TokenRequest) -> Result<TokenMade, AdminError> {
     let authority = issuing(&member.state())?;
     let secret = JoinToken::make(authority);
@@ -58,7 +59,7 @@ pub async fn make_token(member: &Member, me: &NodeName, request: TokenRequest) -
     };
     let status = token_status(secret.id(), &token);
     change(member, SecurityChange::TokenMade { id: secret.id(), token, at_unix_s: now }).await?;
-    tracing::info!(token = %secret.id(), roles = %status.roles, uses = status.uses_left, "join token made");
+    tracing::info!(token = %secret.id(), roles = %status.roles, uses = status.uses_left, "join token created");
     Ok(TokenMade { token: secret.text(), status })
 }
 
@@ -67,22 +68,21 @@ fn token_status(id: TokenId, token: &Token) -> TokenStatus {
     TokenStatus { id, roles, uses_left, expires_unix_s, made_by }
 }
 
-/// Tokens that are still worth something.
+/// The tokens that have not expired.
 pub fn tokens(state: &ClusterState) -> Vec<TokenStatus> {
     let now = unix_s();
     let valid = state.security.tokens.iter().filter(|(_, token)| token.expires_unix_s > now);
     valid.map(|(id, token)| token_status(*id, token)).collect()
 }
 
-/// Makes a token worthless.
 pub async fn revoke_token(member: &Member, id: TokenId) -> Result<(), AdminError> {
     change(member, SecurityChange::TokenRevoked(id)).await
 }
 
-/// Takes another node out for good, unless the rest could not decide without it.
+/// Removes another node permanently, unless the cluster would lose its quorum.
 pub async fn remove_node(member: &Member, me: &NodeName, name: NodeName) -> Result<(), AdminError> {
     if name == *me {
-        return Err(AdminError::Invalid(format!("{name} is this node: use `lvs-agent leave`, which also cleans up here")));
+        return Err(AdminError::Invalid(format!("{name} is this node: use `lvs-agent leave`, which also cleans up locally")));
     }
     let state = member.state();
     if let Some(node) = state.nodes.get(&name) {
@@ -92,35 +92,34 @@ pub async fn remove_node(member: &Member, me: &NodeName, name: NodeName) -> Resu
         check.votes_suffice_without(node.id).map_err(AdminError::NoQuorum)?;
     }
     member.change(Command::NodeRemoved(name.clone())).await?;
-    tracing::info!(node = %name, "node removed by an administrator");
+    tracing::info!(node = %name, "administrator removed a node");
     Ok(())
 }
 
-/// Gives a node other roles.
 pub async fn set_roles(member: &Member, name: NodeName, roles: Roles) -> Result<(), AdminError> {
     let state = member.state();
     if !roles.has(Role::Director) {
-        // Who directs no more wipes the CA's key.
+        // A node that stops being a director deletes its copy of the CA key.
         let (view, voters) = (member.view(), BTreeSet::new());
         let check = RemovalCheck { state: &state, view: &view, voters: &voters };
         check.is_directed_without(&name).map_err(AdminError::Refused)?;
         if !state.directors().any(|node| node.name != name) {
-            return Err(AdminError::Refused(format!("{name} is the only director: make another node one first")));
+            return Err(AdminError::Refused(format!("{name} is the only director: add another director first")));
         }
     }
     member.change(Command::NodeRoles { name: name.clone(), roles: roles.clone() }).await?;
-    tracing::info!(node = %name, %roles, "node has other roles");
+    tracing::info!(node = %name, %roles, "node roles changed");
     Ok(())
 }
 
-/// Adds a gossip key; `members::rotation_task` does the rest once every member has it.
+/// Adds a gossip key. The rotation task continues once every member has it.
 pub async fn rotate_keys(member: &Member) -> Result<(), AdminError> {
-    let key = rotation_task::new_key().ok_or_else(|| AdminError::Internal("the system has no randomness".to_owned()))?;
-    // Whether a node that has left still hears of it is not known here.
+    let key = rotation_task::new_key().ok_or_else(|| AdminError::Internal("cannot get random bytes from the system".to_owned()))?;
+    // It is not known here whether a departed node can still receive the key.
     change(member, SecurityChange::KeyAdded { key, departures: None }).await
 }
 
-/// Makes another CA and has it trusted; `members::rotation_task` and every node's certificate renewal do the rest.
+/// Creates a new CA and adds it to the trusted ones. The rotation and renewal tasks do the rest.
 pub async fn rotate_authority(member: &Member, config: &AgentConfig) -> Result<(), AdminError> {
     issuing(&member.state())?;
     let _turn = member.key_files().lock().await;
@@ -129,33 +128,34 @@ pub async fn rotate_authority(member: &Member, config: &AgentConfig) -> Result<(
     let authority = Authority::make(&state.cluster_id, BootClock.unix_now());
     files::save_authority(&config.data_dir, &authority).map_err(|error| AdminError::Internal(with_sources(&error)))?;
     let (fingerprint, der) = (authority.fingerprint(), authority.certificate().to_vec());
-    // It returns when this node knows of it: before that, its keeper, which waits for this turn to end, would take the key for a leftover.
+    // Hold the lock until this node has applied the change, or the renewal task would delete the
+    // key as a leftover.
     change(member, SecurityChange::AuthorityAdded { fingerprint, der }).await?;
-    tracing::info!(ca = %fingerprint, "another ca was made and goes round");
+    tracing::info!(ca = %fingerprint, "new CA created and being distributed");
     Ok(())
 }
 
-/// A rotation whose CA nobody has the key of makes room for another.
+/// Abandons a rotation whose CA key no director has, to make room for a new one.
 async fn give_up_lost(member: &Member, config: &AgentConfig) -> Result<(), AdminError> {
     let (state, view, voters) = (member.state(), member.view(), BTreeSet::new());
     let check = RemovalCheck { state: &state, view: &view, voters: &voters };
     let me_has = |certificate: &[u8]| matches!(files::authority(&config.data_dir, certificate), Ok(Some(_)));
     let Some(lost) = check.lost_upcoming(me_has) else { return Ok(()) };
     change(member, SecurityChange::AuthorityDropped(lost)).await?;
-    tracing::warn!(ca = %lost, "no director has the key of the ca that was to be the next: another one takes its place");
+    tracing::warn!(ca = %lost, "no director has the key of the upcoming CA: replacing it");
     Ok(())
 }
 
-/// Makes a certificate for the remote API.
+/// Issues a certificate for the remote API.
 pub async fn make_identity(member: &Member, config: &AgentConfig, request: IdentityRequest) -> Result<IdentityMade, AdminError> {
     let state = member.state();
     let authorities = &state.security.authorities;
-    let certificate = authorities.trusted.get(&issuing(&state)?).expect("the issuing ca is trusted");
+    let certificate = authorities.trusted.get(&issuing(&state)?).expect("the issuing CA is trusted");
     let authority =
         files::authority(&config.data_dir, certificate).map_err(|error| AdminError::Internal(with_sources(&error)))?;
     let authority = authority.ok_or_else(|| {
         AdminError::Refused(
-            "this director does not have the ca's key yet: try again in a moment, or on another director".to_owned(),
+            "this director does not have the CA key yet: try again in a moment, or on another director".to_owned(),
         )
     })?;
     let IdentityRequest { name, access, ttl_s } = request;
@@ -167,12 +167,12 @@ pub async fn make_identity(member: &Member, config: &AgentConfig, request: Ident
     let (certificate, expires_unix_s) = (leaf.fingerprint, leaf.not_after_unix_s);
     let identity = RemoteIdentity { access, certificate, expires_unix_s, authority: authority.fingerprint() };
     change(member, SecurityChange::IdentityAdded { name: name.clone(), identity }).await?;
-    tracing::info!(%name, %access, "remote identity made");
+    tracing::info!(%name, %access, "remote identity created");
     let trusted: Vec<Vec<u8>> = authorities.trusted.values().cloned().collect();
     Ok(IdentityMade { bundle: files::bundle(&key, &leaf.der, &trusted), status })
 }
 
-/// Who may use the remote API.
+/// The identities that may use the remote API.
 pub fn identities(state: &ClusterState) -> Vec<IdentityStatus> {
     let known = state.security.identities.iter();
     known
@@ -185,7 +185,6 @@ pub fn identities(state: &ClusterState) -> Vec<IdentityStatus> {
         .collect()
 }
 
-/// Makes a remote identity's certificate worthless.
 pub async fn revoke_identity(member: &Member, name: IdentityName) -> Result<(), AdminError> {
     change(member, SecurityChange::IdentityRevoked(name)).await
 }

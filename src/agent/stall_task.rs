@@ -21,9 +21,9 @@ use tokio_util::sync::CancellationToken;
 
 /// The time between two readings of the counters.
 const PERIOD: Duration = Duration::from_secs(2);
-/// The most entries in a sample. Kernels before Linux 6.13 take quadratic time to list them.
+/// Maximum entries in a sample. Kernels before Linux 6.13 take quadratic time to list them.
 const SAMPLE: usize = 4096;
-/// A pause of this many times the cost of a sample keeps the task at 1% of a processor.
+/// Pausing for this multiple of a sample's cost keeps the task at 1% of a processor.
 const PAUSE_PER_COST: u32 = 100;
 
 /// Runs until `shutdown`.
@@ -32,8 +32,8 @@ pub async fn run(machine: Machine, shutdown: CancellationToken) {
     let watching = async {
         loop {
             let cost = watch.look(&machine).await.unwrap_or_else(|error| {
-                // Reconciling reports a kernel that cannot be read.
-                tracing::debug!(error = with_sources(&error), "cannot read the counters of ipvs");
+                // The reconciler reports an unreadable kernel.
+                tracing::debug!(error = with_sources(&error), "cannot read the IPVS counters");
                 Duration::ZERO
             });
             machine.conditions.set("stalls", watch.stalls.iter().cloned());

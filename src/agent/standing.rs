@@ -1,12 +1,12 @@
-//! Decides whether this node's replica lags behind the others' or differs from the leader's. Pure.
+//! Decides whether this node's replica lags behind the others or differs from the leader's.
 
 use crate::{clock::BootInstant, gossip::ReplicaFacts};
 use std::time::Duration;
 
-/// Replication takes milliseconds; a replica that has not got as far as another in this time lags.
+/// Replication takes milliseconds, so a replica that has not caught up in this time lags.
 const LAG: Duration = Duration::from_secs(2);
 /// A difference must last this long. The leader's report may be late, and a restored sole voter
-/// needs the time to take this node's state instead.
+/// needs time to adopt this node's state instead.
 const DIFFERS: Duration = Duration::from_secs(4);
 /// After this long the node replaces its replica with the leader's.
 const RESYNC: Duration = Duration::from_secs(8);
@@ -16,7 +16,7 @@ const RESYNC: Duration = Duration::from_secs(8);
 pub struct Comparison {
     /// The last entry that this node has applied.
     pub applied: u64,
-    /// The hash of its state there, once that has rested.
+    /// The hash of its state at that entry, once the state is stable.
     pub hash: Option<u64>,
     /// The furthest entry that a reachable director or the leader reports.
     pub furthest: u64,
@@ -29,15 +29,14 @@ pub struct Comparison {
 /// The result of a [`Comparison`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Judgement {
-    /// The replica lags.
     pub behind: bool,
-    /// It has another history than the leader's.
+    /// Its history differs from the leader's.
     pub differs: bool,
-    /// It is time to fetch the leader's.
+    /// The leader's state should be fetched now.
     pub resync: bool,
 }
 
-/// Since when something has been wrong.
+/// Tracks how long the replica has lagged or differed.
 #[derive(Debug, Default)]
 pub struct Standing {
     /// An index that another node has reported and this one has not reached.
@@ -47,7 +46,7 @@ pub struct Standing {
 }
 
 impl Standing {
-    /// Takes in one comparison.
+    /// Evaluates one comparison.
     pub fn step(&mut self, seen: &Comparison, now: BootInstant) -> Judgement {
         let Comparison { applied, hash, furthest, leader, conflict } = *seen;
         let awaited = self.awaited.filter(|(index, _)| applied < *index);
@@ -71,7 +70,7 @@ impl Standing {
 mod tests {
     use super::*;
 
-    /// The judgement after one comparison a second.
+    /// The judgement after one comparison per second.
     fn after(seconds: u64, seen: impl Fn(u64) -> Comparison) -> Judgement {
         let mut standing = Standing::default();
         (0..=seconds).map(|s| standing.step(&seen(s), BootInstant::from_boot(Duration::from_secs(s)))).last().unwrap()
@@ -82,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stuck_replica_lags_and_a_busy_one_does_not() {
+    fn stuck_replica_lags_but_busy_one_does_not() {
         let stuck = |_| Comparison { applied: 5, furthest: 9, ..Comparison::default() };
         assert_eq!((after(1, stuck).behind, after(2, stuck).behind), (false, true));
         let busy = |s| Comparison { applied: 10 * s, furthest: 10 * s + 3, ..Comparison::default() };
@@ -90,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn another_hash_a_lead_over_the_leader_and_a_conflict_each_cause_a_resync() {
+    fn divergence_from_leader_causes_resync() {
         let own = Comparison { applied: 9, hash: Some(1), ..Comparison::default() };
         for seen in [
             Comparison { leader: leader(9, 2), ..own },
@@ -105,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_report_of_the_leader_is_no_difference() {
+    fn late_leader_report_is_not_divergence() {
         let seen = |s| Comparison { applied: 10 + s / 2, hash: Some(s), leader: leader(9 + s / 2, 0), ..Comparison::default() };
         assert_eq!(after(60, seen), Judgement::default());
     }

@@ -1,4 +1,4 @@
-//! Starts a member's tasks, and gives each its ends of the channels.
+//! Starts a member's tasks and connects their channels.
 
 use super::{
     fan_out_task::{FanOut, Sinks, Sources, Told},
@@ -49,7 +49,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// What a member's tasks are made of.
+/// The resources from which a member's tasks are built.
 pub struct Parts {
     pub config: Arc<AgentConfig>,
     pub identity: NodeIdentity,
@@ -70,7 +70,7 @@ pub struct Parts {
 }
 
 impl Parts {
-    /// Starts every task. A channel's end that none of them has taken is closed when this returns.
+    /// Starts every task. Channel ends that no task has taken are closed on return.
     pub fn start(self, wires: Wires, generation: u64) -> Running {
         let observers = SharedObservers::default();
         let machine = wires.machine(&self.config, self.cluster.raft());
@@ -94,7 +94,7 @@ impl Parts {
         let news = ReconcileNews::new(wires.reconcile.1, cluster.raft().first_state())
             .with_transits(wires.handovers.in_transit.subscribe());
         let reconcile = reconcile::run(data_plane, owned, news, report.clone(), BootClock, stop.clone());
-        // Nothing is put in place on a node that is out of service.
+        // A withdrawn node does not program the kernel.
         let running = (!*withdrawn.borrow()).then(|| tasks.spawn("reconcile", &stop, reconcile));
         let (view, kernel, ending) = (wires.view.1, ReconcileTask { running, stop, report }, wires.ending);
         Running {
@@ -115,7 +115,7 @@ impl Parts {
         }
     }
 
-    /// Runs one task, which is given the token that tells it to end.
+    /// Spawns one task, passing it a cancellation token.
     fn run<O: TaskEnd, F: Future<Output = O> + Send + 'static>(
         &self,
         name: &'static str,
@@ -124,13 +124,13 @@ impl Parts {
         self.tasks.spawn(name, &self.shutdown, task(self.shutdown.child_token()));
     }
 
-    /// What has happened is written down, and people are told.
+    /// Starts event recording, notifications and VIP hooks.
     fn start_events(&self, wires: &Wires, machine: &Machine) {
         let (config, raft, scripts) = (&self.config, self.cluster.raft(), &self.scripts);
         let sources = EventSources {
             me: config.node.clone(),
             id: raft.id(),
-            log: raft.take_events().expect("each member has a Raft of its own"),
+            log: raft.take_events().expect("the event stream is taken only once"),
             state: raft.state(),
             raft: raft.view(),
             view: wires.view.1.clone(),
@@ -159,14 +159,14 @@ impl Parts {
         };
         let (scripts, directory, troubles) = (scripts.clone(), beside_socket(config), wires.unmoved.0.clone());
         let teller = MoveTeller { scripts, directory, troubles };
-        self.run("telling of moves", |stop| events::tell_moves(targets, sources, teller, stop));
+        self.run("vip hooks", |stop| events::tell_moves(targets, sources, teller, stop));
     }
 
-    /// Members ask each other about their machines, and directors take VIPs and connections from each other.
+    /// Starts the machine RPCs, handovers, relocation and the director's monitors.
     fn start_machine(&self, wires: &Wires, machine: Machine) {
         let raft = self.cluster.raft();
         let visits = self.cluster.visits().clone();
-        self.run("looking at this machine", |stop| machine_task::run(machine.clone(), visits, stop));
+        self.run("machine rpc", |stop| machine_task::run(machine.clone(), visits, stop));
         let (handovers, ownership, withdrawn) = (wires.handovers.clone(), wires.ownership.clone(), wires.withdrawn.clone());
         self.run("handovers", |stop| handover::run(handovers.clone(), ownership, withdrawn, wires.conditions.clone(), stop));
         self.run("preparing to stop", |stop| {
@@ -179,7 +179,7 @@ impl Parts {
         self.run("relocation", |stop| relocation.run(stop));
         let (report, refilled) = (wires.report.1.clone(), wires.refilled.0.clone());
         let refill = Refill { machine, raft: raft.clone(), report, refilled };
-        self.run("taking in connections", |stop| refill.run(stop));
+        self.run("connection resync", |stop| refill.run(stop));
     }
 
     fn start_gossip(&self, wires: &Wires, generation: u64) {
@@ -205,24 +205,24 @@ impl Parts {
         self.run("parcels", |stop| parcel_task::run(raft, sent, stop));
     }
 
-    /// What this node finds of real servers, by probes and on its own machine, and of its tracks.
+    /// Starts health checks, the local watchers and tracks.
     fn start_health(&self, wires: &Wires) {
         let (config, raft, scripts) = (&self.config, self.cluster.raft(), &self.scripts);
         let clock: Arc<dyn Clock> = Arc::new(BootClock);
         let (tracks, found) = (Arc::new(config.tracks.clone()), wires.tracks.0.clone());
         self.run("tracks", |stop| track_task::run(tracks, scripts.clone(), found, stop));
         let (asker, questions) = Asker::new();
-        self.run("asking for vips", |stop| in_path::task::run(questions, stop));
+        self.run("path probes", |stop| in_path::task::run(questions, stop));
         let prober = NetworkProber { scripts: scripts.clone(), asker };
         let (inputs, own, runs_late) = (wires.health.1.clone(), wires.own.0.clone(), wires.runs_late.0.clone());
         self.run("health", |stop| health::run(prober, inputs, own, runs_late, clock.clone(), stop));
         let (address, said) = (config.address.ip(), &wires.own_services.0);
-        self.run("own services", |stop| own_services_task::run(address, raft.state(), said.clone(), clock.clone(), stop));
-        self.run("own processes", |stop| own_processes_task::run(address, raft.state(), said.clone(), clock.clone(), stop));
+        self.run("listener watch", |stop| own_services_task::run(address, raft.state(), said.clone(), clock.clone(), stop));
+        self.run("process watch", |stop| own_processes_task::run(address, raft.state(), said.clone(), clock.clone(), stop));
         let machine = OwnMachine { node: config.node.clone(), address, directory: beside_socket(config) };
         let record = wires.events.clone();
         let tell = move |event| record.add(event);
-        self.run("own orders", |stop| own_orders_task::run(machine, raft.state(), said.clone(), tell, clock, stop));
+        self.run("local overrides", |stop| own_orders_task::run(machine, raft.state(), said.clone(), tell, clock, stop));
     }
 
     fn start_vip_probes(&self, wires: &Wires) {
@@ -232,7 +232,7 @@ impl Parts {
         self.run("vip probe reaction", |stop| run_holder(inputs, wires.report.1.clone(), stop));
     }
 
-    /// This node's address, keys and certificates, and the cluster's.
+    /// Starts the upkeep of addresses, keys and certificates.
     fn start_membership(&self, wires: &Wires) {
         let (config, raft) = (&self.config, self.cluster.raft());
         self.run("address update", |stop| address_task::run(config.clone(), raft.clone(), stop));
@@ -251,7 +251,7 @@ impl Parts {
         self.run("certificate renewal", |stop| renewal.run(stop));
     }
 
-    /// The fan-out, and the tasks that tell it alone of the network and of neighbours.
+    /// Starts the fan-out, and the network and neighbour tasks that feed only it.
     fn start_fan_out(&self, wires: &Wires, observers: SharedObservers) {
         let (config, raft) = (&self.config, self.cluster.raft());
         let (me, state, view) = (config.node.clone(), raft.state(), wires.view.1.clone());
@@ -310,7 +310,7 @@ impl Parts {
     }
 }
 
-/// The directory for what does not outlive the machine's next start.
+/// The runtime directory, for files that do not survive a reboot.
 fn beside_socket(config: &AgentConfig) -> PathBuf {
     config.socket.parent().map_or_else(PathBuf::new, Path::to_owned)
 }

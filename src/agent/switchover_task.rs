@@ -1,4 +1,4 @@
-//! Moves VIP groups from director to director, as an administrator wants it: asks their holders, and waits until it is known.
+//! Carries out switchovers: asks the holders to hand over, and waits for confirmation.
 
 use super::{
     member::Member,
@@ -20,20 +20,20 @@ use std::{
 };
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// News of who holds a VIP take a few rounds of gossip.
+/// A change of holder takes a few gossip rounds to arrive.
 const KNOWN_WITHIN: Duration = Duration::from_secs(3);
-/// Where a holder has said that it cannot hand over, the other one is looked at for so long. Groups that move together by VRRP go with the first of them.
+/// After a holder reports a failure, watch the target for this long: groups in a VRRP sync group
+/// move with the first of them.
 const TAKEN_WITHIN: Duration = Duration::from_secs(1);
 
-/// Does what an administrator has asked for, and says how it went.
 pub async fn switch_over(member: &Member, request: SwitchoverRequest) -> Result<SwitchoverAnswer, AdminError> {
     let SwitchoverRequest { group, to, force } = request;
     let moves = member.look(None, |sources| moves(sources, group.as_ref(), to.as_ref(), force))?;
     Ok(SwitchoverAnswer { moves: carry_out(member, moves).await? })
 }
 
-/// Copies the groups' connections, then moves them in turn. Stops at the first that fails to move.
-/// They are counted during the moves, none of which waits for that.
+/// Copies the groups' connections, then moves the groups in turn, stopping at the first failure.
+/// Connections are counted concurrently, and no move waits for that.
 pub async fn carry_out(member: &Member, moves: Vec<MoveByHand>) -> Result<Vec<MovedGroup>, AdminError> {
     prepare(member, &moves).await;
     let counting = async { Ok::<_, AdminError>(open_connections(member, &moves).await) };
@@ -56,7 +56,7 @@ async fn prepare(member: &Member, moves: &[MoveByHand]) {
     join_all(pairs.into_iter().map(|((from, to), groups)| member.handovers().prepare(from, to, groups))).await;
 }
 
-/// The director to which a group would go now, and what would become of its connections.
+/// The director to which a group would move now, and the effect on its connections.
 pub async fn next_holder(member: &Member, group: &VipName) -> Option<NextHolder> {
     let next = member.look(None, |sources| successor(sources, group))?;
     let open = open_connections(member, slice::from_ref(&next)).await;
@@ -85,9 +85,9 @@ async fn move_all(member: &Member, moves: &[MoveByHand]) -> Result<Vec<MovedGrou
                     None => group.to_string(),
                 });
                 let before: Vec<String> = before.collect();
-                let before = if before.is_empty() { String::new() } else { format!(" (moved before: {})", before.join(", ")) };
+                let before = if before.is_empty() { String::new() } else { format!(" (already moved: {})", before.join(", ")) };
                 let to = to.as_ref().map_or("another VRRP router", NodeName::as_str);
-                let said = format!("VIP group {group} does not go from {from} to {to}: {why}{before}");
+                let said = format!("cannot move VIP group {group} from {from} to {to}: {why}{before}");
                 let has_quorum = member.has_quorum();
                 return Err(if has_quorum { AdminError::Refused(said) } else { AdminError::NoQuorum(said) });
             }
@@ -96,11 +96,11 @@ async fn move_all(member: &Member, moves: &[MoveByHand]) -> Result<Vec<MovedGrou
     Ok(moved)
 }
 
-/// What the directors between which groups move have of open connections.
+/// The open connections on the directors involved in the moves.
 type OpenByDirector = BTreeMap<NodeName, BTreeMap<VipName, OpenConnections>>;
 
 async fn open_connections(member: &Member, moves: &[MoveByHand]) -> OpenByDirector {
-    // What a router knows that is no member cannot be asked.
+    // A non-member router cannot be queried.
     let between =
         moves.iter().filter_map(|MoveByHand { from, to, .. }| Some((from, to.as_ref()?))).filter(|(from, to)| from != to);
     let directors: BTreeSet<&NodeName> = between.flat_map(|(from, to)| [from, to]).collect();
@@ -109,14 +109,14 @@ async fn open_connections(member: &Member, moves: &[MoveByHand]) -> OpenByDirect
     for (node, answer) in join_all(asked).await.into_iter().flatten().flatten() {
         match answer.and_then(Answer::open_connections) {
             Ok(of_node) => drop(open.insert(node, of_node)),
-            Err(why) => tracing::info!(%node, why, "open connections are not counted"),
+            Err(why) => tracing::info!(%node, why, "cannot count open connections"),
         }
     }
     open
 }
 
-/// The fate of a group's connections in a move.
-/// `are_told`: `to` was sent them, by sync or by a copy.
+/// The effect of a move on a group's connections. The flag is true if `to` has received them, by
+/// sync or by a copy.
 fn connections(
     open: &OpenByDirector,
     group: &VipName,
@@ -131,12 +131,13 @@ fn connections(
 
 async fn hand_over(member: &Member, group: &VipName, from: &NodeName, to: &NodeName) -> Result<Option<Duration>, String> {
     let state = member.state();
-    let id = |name: &NodeName| state.nodes.get(name).map(|node| node.id).ok_or_else(|| format!("{name} is no member any more"));
+    let id = |name: &NodeName| state.nodes.get(name).map(|node| node.id).ok_or_else(|| format!("{name} is no longer a member"));
     let order = MoveVip { group: group.clone(), to: id(to)?, by_hand: true };
     let nobody_had_it = match member.hand_over(from, id(from)?, order).await {
         Ok(VipMoved { nobody_had_it }) => nobody_had_it,
-        // Where a connection breaks before the answer, the holder is asked again. By then it has let go, and says that it does not hold the group. The same goes
-        // for a group that has moved together with an earlier one: by VRRP perhaps to a router that is no member.
+        // If the connection breaks before the response, the request is retried, and the holder
+        // replies that it no longer holds the group. The same happens for a group that moved along
+        // with its VRRP sync group, perhaps to a non-member.
         Err(why) => {
             if !has_taken(member, group, to).await && stranger_after(from, group, &member.view()).is_none() {
                 return Err(why);
@@ -144,16 +145,17 @@ async fn hand_over(member: &Member, group: &VipName, from: &NodeName, to: &NodeN
             None
         }
     };
-    tracing::info!(vip = %group, %from, %to, "vip moved by an administrator");
+    tracing::info!(vip = %group, %from, %to, "administrator moved a VIP group");
     Ok(nobody_had_it)
 }
 
-/// Has the holder give way by VRRP to a router that is no member: returns for how long nobody had the group, if that was seen, and the router's address.
+/// Makes the holder yield to a non-member VRRP router. Returns the measured gap, if any, and the
+/// router's address.
 async fn give_way(member: &Member, group: &VipName, from: &NodeName) -> Result<(Option<Duration>, IpAddr), String> {
-    let id = member.state().nodes.get(from).map(|node| node.id).ok_or_else(|| format!("{from} is no member any more"))?;
+    let id = member.state().nodes.get(from).map(|node| node.id).ok_or_else(|| format!("{from} is no longer a member"))?;
     let order = MoveVip { group: group.clone(), to: id, by_hand: true };
     let handed_over = member.hand_over(from, id, order).await;
-    // Groups that move together go with the first of them, so that the holder may have none to hand over.
+    // A sync group moves with its first group, so the holder may have nothing left to hand over.
     let (mut view, within) = (member.views(), KNOWN_WITHIN + delay(member, group));
     let followed = async {
         let heard = view.wait_for(|view| master_heard_by(from, group, view).is_some()).await;
@@ -162,17 +164,17 @@ async fn give_way(member: &Member, group: &VipName, from: &NodeName) -> Result<(
     let router = timeout(within, followed).await.ok().flatten();
     match (handed_over, router) {
         (handed_over, Some(router)) => {
-            tracing::info!(vip = %group, %from, %router, "vip given up by an administrator to a router that is no member");
+            tracing::info!(vip = %group, %from, %router, "administrator released a VIP group to a non-member VRRP router");
             Ok((handed_over.ok().and_then(|moved| moved.nobody_had_it), router))
         }
         (Ok(_), None) => {
-            Err(format!("no router has followed, and {from} has it again once it has heard none for three intervals"))
+            Err(format!("no router took over; {from} becomes MASTER again after three silent intervals"))
         }
         (Err(why), None) => Err(why),
     }
 }
 
-/// Whom a director follows by VRRP.
+/// The VRRP MASTER that a director sees.
 fn master_heard_by(director: &NodeName, group: &VipName, view: &ClusterView) -> Option<IpAddr> {
     match view.nodes.get(director)?.holding.get(group)? {
         Holding::Backup { master, .. } => *master,
@@ -180,7 +182,7 @@ fn master_heard_by(director: &NodeName, group: &VipName, view: &ClusterView) -> 
     }
 }
 
-/// The router that has a group by VRRP and is no member, as the former holder hears it.
+/// The non-member router that is now MASTER of a group, as its former holder sees it.
 fn stranger_after(former: &NodeName, group: &VipName, view: &ClusterView) -> Option<IpAddr> {
     master_heard_by(former, group, view).filter(|_| !view.is_held_by_another(former, group))
 }
@@ -195,7 +197,8 @@ fn delay(member: &Member, group: &VipName) -> Duration {
     member.state().rules.vips.get(group).map_or(Duration::ZERO, followed_within)
 }
 
-/// Waits until the new holders say that they are, and the former ones that they are not any more. By VRRP a router that is no member may have been before them.
+/// Waits until gossip shows the new holders and no longer the former ones. Under VRRP a non-member
+/// router may have won instead.
 async fn confirm(member: &Member, moved: &mut [MovedGroup]) {
     let delay = moved.iter().map(|moved| delay(member, &moved.group)).max().unwrap_or_default();
     let (mut view, until) = (member.views(), Instant::now() + KNOWN_WITHIN + delay);
@@ -209,7 +212,7 @@ async fn confirm(member: &Member, moved: &mut [MovedGroup]) {
             continue;
         }
         if let Some(stranger) = stranger_after(from, group, &member.view()) {
-            // What the other director knows of connections is of no use now.
+            // The intended successor's connection count is irrelevant now.
             (*taken_by, *router, *confirmed_by, *connections) = (None, Some(stranger), vec![from.clone()], None);
         }
     }
@@ -221,7 +224,7 @@ mod tests {
     use crate::gossip::NodeView;
 
     #[test]
-    fn a_router_that_is_no_member_has_a_group_if_its_former_holder_hears_a_master_and_no_member_says_that_it_is() {
+    fn detects_non_member_master_after_a_move() {
         let (web, d1, d2): (VipName, NodeName, NodeName) = ("web".parse().unwrap(), "d1".parse().unwrap(), "d2".parse().unwrap());
         let is = |holding| NodeView { live: true, holding: [(web.clone(), holding)].into(), ..NodeView::default() };
         let after = |of_d1, of_d2| {

@@ -1,4 +1,4 @@
-//! Judges from beacons whether connection sync reaches this director. Pure.
+//! Uses beacons to decide whether connection sync reaches this director.
 
 use crate::{
     clock::BootInstant,
@@ -6,19 +6,20 @@ use crate::{
 };
 use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
-/// Beacons are sent once a second, so that ten in a row must be lost.
+/// Beacons are sent once a second, so ten in a row must be lost.
 const SILENT_AFTER: Duration = Duration::from_secs(10);
-/// After such a gap the kernel's one retry may be lost too, and a refill is due.
+/// After such a gap the kernel's one retry may be lost too, so a resync is due.
 const GAP: Duration = Duration::from_secs(4);
-/// Beacons are not authenticated, and a refill makes the holder list its table.
+/// Limits resyncs, because beacons are not authenticated and a resync makes the holder list its
+/// table.
 const BETWEEN_REFILLS: Duration = Duration::from_secs(10);
 
 /// A fault of connection sync on this director.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum SyncProblem {
-    #[error("the IPVS sync daemons do not both run, so a failover would reset open connections")]
+    #[error("the IPVS sync daemons are not both running, so a failover would reset open connections")]
     DaemonsDown,
-    #[error("no sync messages of {from} arrive on {interface}, so a failover from {from} would reset open connections")]
+    #[error("no sync messages from {from} arrive on {interface}, so a failover from {from} would reset open connections")]
     Silent { from: NodeName, interface: String, group: SocketAddr },
 }
 
@@ -52,7 +53,7 @@ impl Problem for SyncProblem {
                 "check that the interface of [ipvs.sync] exists and is up; the agent's log has the error".to_owned()
             }
             Self::Silent { group, .. } => {
-                format!("let UDP to {group} pass between the directors: check firewalls and multicast on the switch")
+                format!("allow UDP to {group} between the directors: check firewalls and multicast on the switch")
             }
         }
     }
@@ -90,7 +91,7 @@ impl SyncFlow {
         (sender.excused_at, sender.last_beacon) = (now, Some((now, generation)));
     }
 
-    /// This director sends no beacons, so its silence means nothing.
+    /// Records that the director sends no beacons, so that its silence is not a fault.
     pub fn excuse(&mut self, name: &NodeName, now: BootInstant) {
         self.0.get_mut(name).into_iter().for_each(|sender| sender.excused_at = now);
     }
@@ -101,7 +102,7 @@ impl SyncFlow {
         gaps.filter(|(_, gap)| *gap >= GAP).map(|(name, gap)| (name.clone(), gap >= SILENT_AFTER)).collect()
     }
 
-    /// Takes a director whose sync messages were lost for a while and arrive again.
+    /// Returns the next director whose sync messages have resumed after a gap.
     pub fn next_refill(&mut self, now: BootInstant) -> Option<NodeName> {
         let is_due = |sender: &Sender| sender.has_missed && sender.refilled_at.is_none_or(|at| now - at >= BETWEEN_REFILLS);
         let (name, sender) = self.0.iter_mut().find(|(_, sender)| is_due(sender))?;
@@ -137,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn gap_or_restart_causes_one_refill() {
+    fn gap_or_restart_causes_one_resync() {
         let (mut flow, d2) = watching();
         flow.heard(&d2, 1, at(3));
         assert_eq!(flow.next_refill(at(3)), None);

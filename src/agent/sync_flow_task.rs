@@ -28,7 +28,7 @@ const DOWN_AFTER: Duration = Duration::from_secs(8);
 
 /// Runs until `shutdown`.
 pub async fn run(machine: Machine, shutdown: CancellationToken) {
-    // Cancel-safe: a beacon or a refill may end anywhere.
+    // Cancel-safe: a beacon or a resync may be cancelled anywhere.
     shutdown.run_until_cancelled(watch(machine)).await;
 }
 

@@ -1,4 +1,4 @@
-//! The leader's duty to commit what a majority of observers sees.
+//! Commits the observers' majority verdicts while this node is the Raft leader.
 
 use super::{observers_task::SharedObservers, projections};
 use crate::{
@@ -17,18 +17,18 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 
-/// How long one proposal may take. What did not get through is found again in the next look.
+/// The timeout of one proposal. Changes that fail are found again in the next round.
 const PROPOSAL: Duration = Duration::from_secs(1);
-/// Pause after a proposal that failed.
+/// The pause after a failed proposal.
 const PAUSE: Duration = Duration::from_millis(200);
-/// Most changes in one proposal: an entry of the Raft log has a bound.
+/// Maximum changes per proposal, since Raft log entries are limited in size.
 const AT_ONCE: usize = 1000;
-/// Verdicts of one count that are logged one by one.
+/// Maximum verdicts logged individually per round.
 const LOGGED: usize = 20;
-/// To count the votes on so many servers takes some milliseconds.
+/// Counting the votes on this many servers takes a few milliseconds.
 const MANY_SERVERS: usize = 1000;
 
-/// Proposes verdict edges for as long as this node leads with a quorum behind it.
+/// Proposes verdict changes whenever this node leads with a quorum.
 pub async fn run(
     raft: RaftNode,
     mut view: watch::Receiver<Arc<ClusterView>>,
@@ -53,7 +53,7 @@ pub async fn run(
         let due = verdict::dated(due, &current, BootClock.unix_now());
         if due.is_empty() {
             let timer = sleep_until_some(again.map(|at| Instant::now() + (at - BootClock.now())));
-            // Watches keep what they have not delivered, so all arms are cancel-safe.
+            // All arms are cancel-safe, since a watch keeps unseen changes.
             tokio::select! {
                 () = shutdown.cancelled() => return,
                 changed = view.changed() => if changed.is_err() { return },
@@ -66,25 +66,26 @@ pub async fn run(
         let Some(committed) = shutdown.run_until_cancelled(commit(&raft, &due, &current)).await else { return };
         if let Err(error) = committed {
             if let Some(times) = failing.due(&(), &error.to_string(), BootClock.now()) {
-                tracing::warn!(%error, times, "verdict not committed, looking again");
+                tracing::warn!(%error, times, "cannot commit health state changes, retrying");
             }
             tokio::select! {
                 () = shutdown.cancelled() => return,
                 () = tokio::time::sleep(PAUSE) => {}
             }
         }
-        // What changes meanwhile is in the next count.
+        // Debounce: the next round covers whatever changes meanwhile.
         tokio::time::sleep(rest(current.verdicts.len())).await;
     }
 }
 
-/// Commits the changes that one count has found by the rules of `counted`, [`AT_ONCE`] in a proposal, for as long as this node leads with a quorum behind it.
+/// Commits one round's changes in batches, while this node leads with a quorum. `counted` is the
+/// state that they were derived from.
 async fn commit(raft: &RaftNode, due: &[VerdictChange], counted: &ClusterState) -> Result<(), ProposeError> {
     for edge in due.iter().take(LOGGED) {
-        tracing::info!(service = %edge.target.service, server = %edge.target.server, to = ?edge.to, why = edge.why.text, "verdict proposed");
+        tracing::info!(service = %edge.target.service, server = %edge.target.server, to = ?edge.to, why = edge.why.text, "proposing a health state change");
     }
     if due.len() > LOGGED {
-        tracing::info!(servers = due.len() - LOGGED, "verdicts on more real servers proposed");
+        tracing::info!(servers = due.len() - LOGGED, "proposing health state changes for more servers");
     }
     let mut state = raft.state();
     for some in due.chunks(AT_ONCE).take_while(|_| raft.is_leader_with_quorum()) {
@@ -93,8 +94,8 @@ async fn commit(raft: &RaftNode, due: &[VerdictChange], counted: &ClusterState) 
             continue;
         }
         raft.propose(Command::Verdicts(some.clone()), PROPOSAL).await?;
-        tracing::info!(servers = some.len(), "verdicts committed");
-        // What is committed shows in the state a moment later; before that it would be proposed again.
+        tracing::info!(servers = some.len(), "health state changes committed");
+        // Wait until the commit is applied, or it would be proposed again.
         let is_in = |state: &ClusterState, edge: &VerdictChange| {
             state.verdicts.get(&edge.target).is_some_and(|(verdict, why)| *verdict == edge.to && *why == edge.why)
         };
@@ -103,8 +104,8 @@ async fn commit(raft: &RaftNode, due: &[VerdictChange], counted: &ClusterState) 
     Ok(())
 }
 
-/// What a majority of the observers finds otherwise than `state` has it. Another thread counts the votes on many servers. Raft goes on meanwhile, so that the
-/// rules may be others by then.
+/// The verdicts on which the observers' majority differs from `state`. Large counts run on another
+/// thread while Raft continues, so the configuration may have changed on return.
 async fn edges(
     observers: &SharedObservers,
     state: &Arc<ClusterState>,
@@ -150,7 +151,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     #[tokio::test]
-    async fn votes_count_alike_however_many_servers_there_are() {
+    async fn small_and_large_pools_count_alike() {
         for count in [1, MANY_SERVERS] {
             let mut state = cluster();
             let servers = (0..count).map(|n| RealServer { name: name(&format!("s{n}")), ..server(9) });

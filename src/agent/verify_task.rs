@@ -1,4 +1,4 @@
-//! Carries out `verify`: asks the members, and adds the likely causes of what fails.
+//! Runs `verify`: queries the members, and adds the likely causes of any failure.
 
 use super::member::Member;
 use crate::{
@@ -11,7 +11,7 @@ use crate::{
 };
 use std::sync::Arc;
 
-/// Verifies the whole cluster, or as `only` sees it. `me` is the node that was asked.
+/// Verifies the whole cluster, or only from the node `only`. `me` is this node.
 pub async fn verify(member: Arc<Member>, me: &NodeName, only: Option<NodeName>) -> Result<Verification, AdminError> {
     let (answers, causes) =
         tokio::join!(member.ask_machines(only.clone(), Question::Verify), member.ask_machines(only, Question::Causes));
@@ -28,7 +28,7 @@ pub async fn verify(member: Arc<Member>, me: &NodeName, only: Option<NodeName>) 
         verification.problems.extend(critical.map(|condition| seen_here(condition.subject, condition.message, condition.fix)));
     }
     for (node, causes) in causes? {
-        // A node that does not respond is a problem already, and an older release knows no causes.
+        // An unresponsive node is already reported, and older releases do not support this query.
         verification.add_causes(&node, causes.and_then(Answer::causes).unwrap_or_default(), is_failing);
     }
     for warning in if is_failing { warnings(&state.rules, &state, &view) } else { Vec::new() } {

@@ -1,4 +1,4 @@
-//! While this node's member cannot start: the reason is shown, orders are answered with it, and the start is tried again.
+//! Retries the member's startup, and meanwhile reports the reason through the API.
 
 use super::{
     member::{Member, Stage},
@@ -20,67 +20,64 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// Until the first new attempt; each later pause is twice as long,
+/// The first retry delay. It doubles with each attempt.
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
-/// but no longer than this, as for a worker that dies at every start.
+/// The longest retry delay, the same as the guard's for a worker that keeps crashing.
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 
-/// What a person, or the network's configuration, has to bring about before the member can start.
+/// A reason why the member cannot start, which an operator or the network setup must fix.
 #[derive(Debug, thiserror::Error)]
 pub enum NotStarted {
-    /// Nothing can be listened on before.
+    /// The node's address is not on this machine yet. Binding with `IP_FREEBIND` instead would hide
+    /// a wrong address.
     #[error(
-        "waiting for address {0} to appear on this machine: it goes on by itself then; if `address` in agent.toml is wrong, correct it and restart the agent"
+        "waiting for address {0} to appear on this machine; if `address` in agent.toml is wrong, correct it and restart the agent"
     )]
     Address(IpAddr),
-    /// The node does not know who it is.
+    /// The identity file is unreadable.
     #[error(transparent)]
     NodeIdentity(#[from] IdentityError),
-    /// Everything else.
     #[error(transparent)]
     Member(#[from] MemberError),
 }
 
 impl NotStarted {
-    /// Nobody can mend that while this process lives.
+    /// Returns true if this process cannot recover.
     fn is_final(&self) -> bool {
         matches!(self, Self::Member(MemberError::Guard(_)))
     }
 
-    /// An address that is waited for is looked for at an even pace: at boot it is a matter of moments.
+    /// Returns true if the retry delay should grow. A missing address is polled at a fixed rate,
+    /// since at boot it appears within moments.
     fn grows(&self) -> bool {
         !matches!(self, Self::Address(_))
     }
 }
 
-/// What to do after a pause.
+/// The next step after a retry delay.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Next {
-    /// Try to start again.
     Again,
-    /// The worker is to end: it was told to, or its guard is to start it with what agent.toml says now.
+    /// Exit, either on request or so that the guard starts a worker with the changed agent.toml.
     End,
 }
 
-/// Reads agent.toml again; `None` while it cannot be used.
+/// Reloads agent.toml; returns `None` while it is invalid.
 pub type Reread = Box<dyn Fn() -> Option<AgentConfig> + Send + Sync>;
 
-/// A node that is tried again and again, and what has been said of it.
+/// The retry state of a member that cannot start.
 pub struct Waiting<'a> {
-    /// What the worker was started with.
+    /// The configuration that the worker was started with.
     pub config: &'a AgentConfig,
-    /// How agent.toml is read.
     pub reread: &'a Reread,
-    /// Where the API looks.
+    /// The stage that the API reads.
     pub stage: &'a watch::Sender<Stage>,
-    /// Fires when the worker is to stop.
     pub stop: &'a CancellationToken,
     pause: Duration,
     said: Option<String>,
 }
 
 impl<'a> Waiting<'a> {
-    /// Before the first attempt.
     pub fn new(
         config: &'a AgentConfig,
         reread: &'a Reread,
@@ -90,10 +87,10 @@ impl<'a> Waiting<'a> {
         Self { config, reread, stage, stop, pause: FIRST_PAUSE, said: None }
     }
 
-    /// The member runs: whatever kept it is over.
+    /// Records that the member has started.
     pub fn started(&mut self, member: Arc<Member>, guard: &GuardChannel) -> Result<(), GuardGone> {
         if self.said.take().is_some() {
-            tracing::info!(node = %self.config.node, "started, what kept this node is over");
+            tracing::info!(node = %self.config.node, "node started: the problem is resolved");
             guard.handle.not_started(None)?;
         }
         self.pause = FIRST_PAUSE;
@@ -101,10 +98,8 @@ impl<'a> Waiting<'a> {
         Ok(())
     }
 
-    /// Shows why, answers orders with it until the next attempt is due, or a reload asks for it now.
-    ///
-    /// # Errors
-    /// What no attempt of this process can cure.
+    /// Publishes the reason, and answers requests with it until the next attempt is due or a reload
+    /// arrives. Fails if this process cannot recover.
     pub async fn wait(
         &mut self,
         why: NotStarted,
@@ -122,7 +117,7 @@ impl<'a> Waiting<'a> {
             self.pause = (self.pause * 2).min(LONGEST_PAUSE);
         }
         loop {
-            // All are cancel-safe: an order that is not taken stays.
+            // All arms are cancel-safe: an untaken request stays queued.
             let order = tokio::select! {
                 () = self.stop.cancelled() => return Ok(Next::End),
                 () = sleep_until(due) => break,
@@ -133,7 +128,7 @@ impl<'a> Waiting<'a> {
             match orders::not_started(order, &text) {
                 NotStartedYet::Answered => {}
                 NotStartedYet::Withdraw { reply } => {
-                    // Who asked may have given up; what was done is done.
+                    // The caller may have timed out; the change stands.
                     let _ = reply.send(withdraw_task::not_started(self.config, &guard.handle, withdrawn).await);
                 }
                 NotStartedYet::Recover(backup, reply) => {
@@ -147,23 +142,24 @@ impl<'a> Waiting<'a> {
         Ok(self.look_at_file())
     }
 
-    /// Logs a reason when it comes or changes, not at each attempt.
+    /// Logs and publishes a reason only when it changes.
     fn say(&mut self, text: &str, guard: &GuardChannel) -> Result<(), NotStarted> {
         if self.said.as_deref() == Some(text) {
             return Ok(());
         }
-        tracing::error!(node = %self.config.node, why = text, "this node has not started, trying again until it can");
+        tracing::error!(node = %self.config.node, why = text, "node cannot start, retrying");
         self.said = Some(text.to_owned());
         self.stage.send_replace(Stage::NotStarted(text.to_owned()));
         guard.handle.not_started(Some(text.to_owned())).map_err(MemberError::from)?;
         Ok(())
     }
 
-    /// A worker with another configuration is a new one. The guard's own address is what the guard was started with.
+    /// A changed configuration needs a new worker. A changed address needs a new guard too, so it
+    /// does not count.
     fn look_at_file(&self) -> Next {
         match (self.reread)() {
             Some(now) if now != *self.config && now.address == self.config.address => {
-                tracing::info!(node = %now.node, "agent.toml has changed, starting again with it");
+                tracing::info!(node = %now.node, "agent.toml has changed, restarting the worker");
                 Next::End
             }
             Some(_) | None => Next::Again,

@@ -1,4 +1,4 @@
-//! The channels between a member's tasks, and what is on them before anything has happened.
+//! The channels between a member's tasks, with their initial values.
 
 use super::{
     handover::Handovers, hearings::Hearings, machine_task::Machine, own_vips_task::OwnVips, projections, replica_task::Replica,
@@ -29,7 +29,6 @@ use tokio_util::sync::CancellationToken;
 /// Both ends of a watch.
 type Wire<T> = (watch::Sender<T>, watch::Receiver<T>);
 
-/// The channels between the tasks.
 pub struct Wires {
     pub view: Wire<Arc<ClusterView>>,
     pub own: Wire<Arc<BTreeMap<Target, Observation>>>,
@@ -37,10 +36,10 @@ pub struct Wires {
     pub runs_late: Wire<bool>,
     pub report: Wire<ReconcileReport>,
     pub tracks: Wire<Arc<TrackFindings>>,
-    /// See [`Sources::refilled`](super::fan_out_task::Sources::refilled).
+    /// The sync restarts up to which other directors' connections have been copied.
     pub refilled: Wire<Hearings>,
     pub word: Wire<Arc<NodeState>>,
-    /// By which others' words of what they find up are read.
+    /// Target indexes for decoding other nodes' bitmaps of healthy servers.
     pub numberings: Wire<Numberings>,
     pub seeds: Wire<BTreeSet<SocketAddr>>,
     pub speakers: Wire<Arc<PeerKeys>>,
@@ -55,7 +54,7 @@ pub struct Wires {
     pub withdrawn: watch::Receiver<bool>,
     pub vips: OwnVips,
     pub handovers: Handovers,
-    /// See [`GuardChannel::about_to_stop`].
+    /// Cancelled when the guard is about to stop and release its VIPs.
     pub about_to_stop: CancellationToken,
     pub events: EventLog,
     pub vip_probes: Wire<VipProbeReport>,
@@ -64,14 +63,13 @@ pub struct Wires {
     pub handed_over: Wire<HandedOver>,
     /// The conditions of `status`, once the rules are loaded.
     pub all_conditions: Wire<Option<Vec<Condition>>>,
-    /// Who is not told of VIP groups that come and go.
+    /// Failing notify scripts and FIFOs, with their errors.
     pub unmoved: Wire<Troubles>,
-    /// Fires when the whole agent ends, or this node has left its cluster.
+    /// Cancelled when the whole agent stops, or this node has left its cluster.
     pub ending: CancellationToken,
 }
 
 impl Wires {
-    /// All that can be said before anything has happened.
     pub fn new(
         config: &AgentConfig,
         raft: &RaftNode,
@@ -156,7 +154,7 @@ impl Wires {
         }
     }
 
-    /// What is known of this machine.
+    /// A handle to this machine's state, for RPCs and monitors.
     pub fn machine(&self, config: &AgentConfig, raft: &RaftNode) -> Machine {
         let (view, report) = (self.view.1.clone(), self.report.1.clone());
         let (me, state, withdrawn) = (config.node.clone(), raft.state(), self.withdrawn.clone());
@@ -177,7 +175,7 @@ impl Wires {
     }
 }
 
-/// The guard's voter side, as Raft's log tells it who votes.
+/// Passes the Raft voters to the guard's lease voter.
 pub struct Sink(pub GuardHandle);
 
 #[async_trait::async_trait]

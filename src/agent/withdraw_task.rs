@@ -1,4 +1,4 @@
-//! Takes a node out of service, or puts its kernel back where it has no member to take out.
+//! Restores the kernel, and withdraws a node that has no running member.
 
 use crate::{
     api::{AdminError, WithdrawAnswer},
@@ -9,29 +9,30 @@ use crate::{
 };
 use tokio::sync::watch;
 
-/// What is left of the agent's work in the kernel is put back. How many changes that took.
+/// Reverts the agent's remaining changes to the kernel. Returns their number.
 pub async fn put_back(config: &AgentConfig) -> Result<usize, AdminError> {
     let done = reconcile::put_back(&config.data_dir).await.map_err(|error| AdminError::Internal(with_sources(&error)));
     if let Err(error) = &done {
-        tracing::error!(%error, "not everything could be put back in the kernel");
+        tracing::error!(%error, "cannot fully restore the kernel's settings");
     }
     done
 }
 
-/// In no cluster there is no service to take the node out of.
+/// Outside a cluster there is nothing to withdraw from, so this only restores the kernel.
 pub async fn outside(config: &AgentConfig) -> Result<WithdrawAnswer, AdminError> {
     let changes = put_back(config).await?;
     Ok(WithdrawAnswer { node: config.node.clone(), withdrawn: false, changes, warnings: Vec::new() })
 }
 
-/// A member that cannot start tells nobody anything. Should it start later, it is out of service.
+/// Withdraws a node whose member cannot start. It cannot notify the cluster, but stays withdrawn if
+/// it starts later.
 pub async fn not_started(
     config: &AgentConfig,
     guard: &GuardHandle,
     withdrawn: &watch::Sender<bool>,
 ) -> Result<WithdrawAnswer, AdminError> {
     withdrawn.send_replace(true);
-    tracing::info!(node = %config.node, "withdrawn, though its member has not started");
+    tracing::info!(node = %config.node, "withdrawn before the member started");
     guard.withdraw().await.map_err(|gone| AdminError::Internal(gone.to_string()))?;
     let changes = put_back(config).await?;
     Ok(WithdrawAnswer { node: config.node.clone(), withdrawn: true, changes, warnings: Vec::new() })

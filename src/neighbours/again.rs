@@ -1,4 +1,4 @@
-//! When the holder of a VIP has it announced again because neighbours do not look for it there. Pure.
+//! Schedules the re-announcement of VIPs that neighbours resolve to another machine.
 
 use super::turn::pause;
 use crate::{clock::BootInstant, model::VipName};
@@ -7,28 +7,28 @@ use std::{
     time::Duration,
 };
 
-/// So often; whoever has not learnt it by then does not learn it by announcements.
+/// Maximum re-announcements. A neighbour that has not learnt by then ignores announcements.
 const MOST: u32 = 6;
-/// What comes again after so long is another matter, which is announced as often again.
+/// A disagreement that returns after this long is new, and gets a full series of announcements.
 const OVER_AFTER: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, Debug)]
 struct Announced {
     times: u32,
     next: BootInstant,
-    /// When neighbours last did not agree.
+    /// The last time that neighbours disagreed.
     amiss: BootInstant,
-    /// They have not agreed since.
+    /// True until they agree again.
     lasts: bool,
 }
 
-/// See the file's first line.
+/// The re-announcement state of each group.
 #[derive(Clone, Default, Debug)]
 pub struct Again(BTreeMap<VipName, Announced>);
 
 impl Again {
-    /// Which groups are to be announced now, of those that are `amiss`, and of those that were: some neighbours may still look for them where another machine
-    /// has answered. They count as announced.
+    /// Returns the groups to announce now, and records them as announced. A group is announced once
+    /// more when its disagreement ends, since neighbours may have cached the other machine's reply.
     pub fn due(&mut self, amiss: &BTreeSet<VipName>, now: BootInstant) -> BTreeSet<VipName> {
         self.0.retain(|_, announced| now < announced.amiss + OVER_AFTER);
         let over = self.0.iter_mut().filter(|(group, announced)| announced.lasts && !amiss.contains(*group));
@@ -51,7 +51,7 @@ impl Again {
         due
     }
 
-    /// When [`Again::due`] has something to say of those that are `amiss`.
+    /// The time of the next announcement for any of these groups.
     pub fn deadline(&self, amiss: &BTreeSet<VipName>) -> Option<BootInstant> {
         let left = amiss.iter().filter_map(|group| self.0.get(group)).filter(|announced| announced.times < MOST);
         left.map(|announced| announced.next).min()
@@ -63,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_is_announced_six_times_with_growing_pauses_once_when_all_agree_and_anew_after_a_minute() {
+    fn announces_six_times_then_once_on_recovery() {
         let at = |millis| BootInstant::from_boot(Duration::from_millis(millis));
         let (mut again, amiss, well) = (Again::default(), BTreeSet::from(["web".parse().unwrap()]), BTreeSet::new());
         let mut announced = Vec::new();

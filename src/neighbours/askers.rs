@@ -1,4 +1,4 @@
-//! Which members ask who answers for a VIP: a few of those that are on its network and do not hold it. Pure.
+//! Chooses the members that probe a VIP: a few on its network that do not hold it.
 
 use super::seen::{Holder, holders};
 use crate::{
@@ -13,31 +13,30 @@ use std::{
     net::IpAddr,
 };
 
-/// So many members ask for each [`Part`] of a group: one of them may see another part of the network than the others.
+/// Probers per [`Part`] of a group. One alone might be on a healthy segment of the network; all
+/// members would cause an ARP storm after each move.
 const ASKERS: usize = 3;
 
-/// The addresses of a group that directors put on one interface, as the rules call it, and that are of one family: not all members are on each of the group's
-/// networks, nor do all speak both families.
+/// A group's addresses of one family on one configured interface. Not every member is on each of a
+/// group's networks, or has both families.
 pub type Part = (VipName, String, Family);
 
-/// What this node asks for of a group.
+/// This node's probe assignment for a part of a group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Duty {
-    /// Who holds it.
     pub holder: NodeName,
-    /// What tells this holding from an earlier one.
+    /// Distinguishes this tenure from earlier ones.
     pub tenure: u64,
-    /// The holder's Ethernet addresses: one of them is to answer.
+    /// The holder's MAC addresses, one of which should reply.
     pub expected: BTreeSet<Mac>,
-    /// Where this node asks.
+    /// The interface to probe on.
     pub interface: String,
-    /// What for.
     pub addresses: BTreeSet<IpAddr>,
-    /// The first of the askers asks most often.
+    /// True for the primary prober, which probes most often.
     pub is_first: bool,
 }
 
-/// What this node asks for.
+/// This node's probe assignments.
 pub fn duties(me: &NodeName, state: &ClusterState, view: &ClusterView) -> BTreeMap<Part, Duty> {
     let Some(own) = view.nodes.get(me) else { return BTreeMap::new() };
     let (known, one_interface) = (holders(state, view), state.rules.is_on_one_interface());
@@ -65,8 +64,9 @@ pub fn duties(me: &NodeName, state: &ClusterState, view: &ClusterView) -> BTreeM
         .collect()
 }
 
-/// The interface by which a member is on the network of a group's addresses: for directors the one that these would go `on`, for others one that is on the same
-/// network. An interface that is on no network of IPv6 may have nothing to ask from.
+/// The interface by which a member reaches a group's addresses: on a director the one that would
+/// carry them, otherwise one on the same network. An interface without an IPv6 network may have no
+/// source address for IPv6 probes.
 fn interface<'a>(
     state: &ClusterState,
     node: &NodeName,
@@ -83,7 +83,7 @@ fn interface<'a>(
     here.or_else(|| lans.iter().find(|(_, lan)| has(lan)).map(|(name, _)| name.as_str()))
 }
 
-/// Highest random weight: the death of a node moves only what it asked for.
+/// Rendezvous hashing: a node's failure moves only its own assignments.
 fn weight<'a>(group: &VipName, node: &'a NodeName) -> (u64, &'a NodeName) {
     (stable_hash(format!("{group}\0{node}").as_bytes()), node)
 }
@@ -96,7 +96,7 @@ pub(super) mod tests {
         rules::fixture::{cluster, joined, name},
     };
 
-    /// The addresses of IPv4 that a group has on `eth0`.
+    /// A group's IPv4 addresses on `eth0`.
     pub fn part(group: &str) -> Part {
         (name(group), "eth0".to_owned(), Family::V4)
     }
@@ -105,7 +105,7 @@ pub(super) mod tests {
         Mac([2, 0, 192, 0, 2, n])
     }
 
-    /// The cluster of the fixture as all hear it, each with `eth0` in 192.0.2.0/24; d1 holds the only group.
+    /// The fixture cluster, with every node on `eth0` in 192.0.2.0/24. d1 holds the only group.
     pub fn world() -> (ClusterState, ClusterView) {
         let state = cluster();
         let mut view = ClusterView::default();
@@ -135,7 +135,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn who_does_not_hold_a_vip_asks_for_it_and_knows_whose_answer_is_right() {
+    fn non_holders_probe_and_expect_the_holders_mac() {
         let (state, mut view) = world();
         assert_eq!(askers(&state, &view), ["d2", "r1", "r2"]);
         let duty = duties(&name("r1"), &state, &view).remove(&part("front")).unwrap();
@@ -144,13 +144,13 @@ pub(super) mod tests {
         let first = view.nodes.keys().filter(|node| duties(node, &state, &view).values().any(|duty| duty.is_first));
         assert_eq!(first.count(), 1);
         holds(&mut view, "d2", Holding::Fallback { since_unix_ms: 5 });
-        assert_eq!(askers(&state, &view), [""; 0], "two say that they hold it");
+        assert_eq!(askers(&state, &view), [""; 0], "two nodes claim it");
         holds(&mut view, "d1", Holding::NotHeld);
         assert_eq!(askers(&state, &view), ["d1", "r1", "r2"]);
     }
 
     #[test]
-    fn only_members_on_the_vips_network_ask_and_directors_by_the_interface_that_it_would_go_on() {
+    fn only_members_on_the_vips_network_probe() {
         let (state, mut view) = world();
         hears(&mut view, "r1", 21, "198.51.100.0/24");
         hears(&mut view, "d2", 12, "198.51.100.0/24");
@@ -159,11 +159,11 @@ pub(super) mod tests {
         let duty = duties(&name("d2"), &state, &view).remove(&part("front")).unwrap();
         assert!(duty.is_first);
         view.nodes.get_mut(&name::<NodeName>("d1")).unwrap().neighbours.lans.clear();
-        assert_eq!(askers(&state, &view), [""; 0], "nobody knows what its holder's Ethernet address is");
+        assert_eq!(askers(&state, &view), [""; 0], "the holder's MAC address is unknown");
     }
 
     #[test]
-    fn of_many_members_three_ask() {
+    fn at_most_three_members_probe() {
         let (mut state, mut view) = world();
         for number in 110..210 {
             let node = format!("r{number}");
@@ -174,7 +174,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn members_without_a_network_of_ipv6_leave_its_addresses_to_others() {
+    fn ipv6_vips_need_an_ipv6_prober() {
         let (mut state, mut view) = world();
         let vip: IpAddr = "2001:db8::100".parse().unwrap();
         state.rules.vips.get_mut(&name::<VipName>("front")).unwrap().addresses.insert(vip);
@@ -190,7 +190,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn addresses_on_another_interface_are_asked_for_there_by_those_who_reach_them() {
+    fn addresses_are_probed_on_their_own_interface() {
         let (mut state, mut view) = world();
         let gateway = IpAddr::from([10, 9, 0, 1]);
         let group = state.rules.vips.get_mut(&name::<VipName>("front")).unwrap();

@@ -1,4 +1,4 @@
-//! When this node asks who answers for which VIPs, and what it says of the answers. Pure.
+//! Schedules this node's ARP and neighbour discovery probes, and evaluates the replies.
 
 use super::{
     askers::{Duty, Part},
@@ -11,36 +11,36 @@ use std::{
     time::Duration,
 };
 
-/// From the news of a move to the first question: the holder has announced itself four times by then.
+/// Delay from a move to the first probe. The holder has announced itself four times by then.
 const FIRST: Duration = Duration::from_millis(500);
-/// While the holder alone answers, the first of the askers asks again after so long,
+/// The primary prober's interval while only the holder replies.
 const REST: Duration = Duration::from_secs(10);
-/// or longer where there are many VIPs: each adds so much,
+/// With many VIPs the interval is this long per VIP instead.
 const REST_FOR_EACH: Duration = Duration::from_millis(50);
-/// and the others ask so many times as rarely.
+/// The other probers' intervals are longer by this factor.
 const OTHERS_REST: u32 = 3;
-/// So many times in a row something else has to be heard before it is told: an answer may be lost, and a VIP may be about to move.
+/// Consecutive bad results before one is reported: a reply may be lost, or a VIP about to move.
 const TOLD_AFTER: u32 = 2;
-/// Most addresses that are asked for at a time, so that many VIPs which move at once do not flood their network.
+/// Maximum addresses probed at once, so that a mass failover does not flood the network.
 const MOST_AT_A_TIME: usize = 64;
 
-/// Which machines answer for which VIP. One that could not be asked for is not in it.
+/// The MACs that replied for each VIP. VIPs that could not be probed are absent.
 pub type Answers = BTreeMap<IpAddr, BTreeSet<Mac>>;
 
 #[derive(Clone, Debug)]
 struct Asked {
     duty: Duty,
     turn: Turn,
-    /// Those for which not the holder alone has answered, the last time.
+    /// The VIPs for which the last replies were not from the holder alone.
     amiss: Answers,
 }
 
-/// See the file's first line.
+/// The probe schedule and latest results of each assignment.
 #[derive(Clone, Default, Debug)]
 pub struct Asking(BTreeMap<Part, Asked>);
 
 impl Asking {
-    /// What this node is to ask for. What it has heard of a group counts only as long as the same node holds it.
+    /// Replaces the assignments. Results are kept only while the same holder's tenure lasts.
     pub fn duties_are(&mut self, duties: BTreeMap<Part, Duty>, now: BootInstant) {
         let mut former = std::mem::take(&mut self.0);
         let asked = duties.into_iter().map(|(part, duty)| {
@@ -54,12 +54,13 @@ impl Asking {
         self.0 = asked.collect();
     }
 
-    /// When [`Asking::due`] has something to say.
+    /// The time of the next probe.
     pub fn deadline(&self) -> Option<BootInstant> {
         self.0.values().map(|asked| asked.turn.deadline()).min()
     }
 
-    /// What is to be asked for now, by interface; each part is answered with [`Asking::heard`]. Those that are left come at the next call.
+    /// The assignments to probe now, by interface. Each result must be recorded; the remainder
+    /// comes with the next call.
     pub fn due(&self, now: BootInstant) -> BTreeMap<String, BTreeMap<Part, Duty>> {
         let mut due: Vec<(&Part, &Asked)> = self.0.iter().filter(|(_, asked)| asked.turn.deadline() <= now).collect();
         due.sort_by_key(|(_, asked)| asked.turn.deadline());
@@ -74,7 +75,7 @@ impl Asking {
         by_interface
     }
 
-    /// Who has answered for the addresses of a part. Of those that could not be asked for nothing is known.
+    /// Records the replies for one part. Addresses that could not be probed count as unknown.
     pub fn heard(&mut self, part: &Part, duty: &Duty, answers: &Answers, now: BootInstant) {
         let vips: usize = self.0.values().map(|asked| asked.duty.addresses.len()).sum();
         let Some(asked) = self.0.get_mut(part).filter(|asked| asked.duty.tenure == duty.tenure) else { return };
@@ -90,7 +91,7 @@ impl Asking {
         }
     }
 
-    /// What others are told: every VIP for which not the holder alone answers, and who does.
+    /// The results to gossip: each VIP with unexpected or missing replies, and who replied.
     pub fn told(&self) -> BTreeMap<IpAddr, BTreeSet<Mac>> {
         let told = self.0.values().filter(|asked| asked.turn.times_amiss() >= TOLD_AFTER);
         told.flat_map(|asked| &asked.amiss).map(|(vip, macs)| (*vip, macs.clone())).collect()
@@ -124,7 +125,8 @@ mod tests {
         }
     }
 
-    /// Asks whenever it is due, until then: when, and what was told afterwards.
+    /// Probes on schedule until `until`. Returns the time of each probe and the number of reports
+    /// after it.
     fn asks(asking: &mut Asking, until: u64, who: impl Fn(u64) -> Vec<u8>) -> Vec<(u64, usize)> {
         let mut log = Vec::new();
         while let Some(now) = asking.deadline().filter(|now| *now < at(until)) {
@@ -140,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_told_while_the_holder_alone_answers() {
+    fn nothing_is_reported_while_only_the_holder_replies() {
         let mut asking = Asking::default();
         asking.duties_are([(part("front"), duty(1, 1, 100..101))].into(), at(0));
         assert_eq!(asks(&mut asking, 30_000, |_| vec![1]), [(500, 0), (10_500, 0), (20_500, 0)]);
@@ -150,18 +152,18 @@ mod tests {
     }
 
     #[test]
-    fn a_stranger_is_told_when_heard_twice_and_no_longer_once_it_is_silent() {
+    fn conflict_is_reported_on_second_sighting_until_it_ends() {
         let mut asking = Asking::default();
         asking.duties_are([(part("front"), duty(1, 1, 100..101))].into(), at(0));
         let log = asks(&mut asking, 20_000, |now| if now < 9_000 { vec![1, 66] } else { vec![1] });
         assert_eq!(log, [(500, 0), (1000, 1), (2000, 1), (4000, 1), (8000, 1), (12_000, 0)]);
-        // Nobody at all is told as nobody.
+        // No reply at all is reported as an empty set.
         asks(&mut asking, 23_000, |_| vec![]);
         assert_eq!(asking.told(), [(vip(100), BTreeSet::new())].into());
     }
 
     #[test]
-    fn a_move_begins_anew_and_an_answer_to_an_earlier_question_does_not_count() {
+    fn move_resets_results_and_ignores_stale_replies() {
         let mut asking = Asking::default();
         let (before, after) = (duty(1, 1, 100..101), duty(2, 2, 100..101));
         asking.duties_are([(part("front"), before.clone())].into(), at(0));
@@ -174,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn many_are_asked_for_in_turns_and_a_question_that_failed_says_nothing() {
+    fn large_batches_are_split_and_failed_probes_ignored() {
         let mut asking = Asking::default();
         let groups = (0..10).map(|n| (part(&format!("g{n}")), duty(1, 1, n * 20..n * 20 + 20)));
         asking.duties_are(groups.collect(), at(0));

@@ -1,7 +1,7 @@
-//! When this node looks whether gateways have its Ethernet address for the VIPs that it holds, and what it says of them. Pure.
+//! Schedules checks that gateways have this node's MAC for the VIPs that it holds.
 //!
-//! A gateway's answer to an echo request from the VIP goes to the Ethernet address that the gateway has for the VIP. If it does not come, and the answer to a
-//! request from the node's own address does, that is another one.
+//! A gateway sends its reply to an echo request from the VIP to the MAC in its cache. If that reply
+//! is missing but one to the node's own address arrives, the cache entry is stale.
 
 use super::turn::Turn;
 use crate::{clock::BootInstant, model::VipName};
@@ -11,66 +11,62 @@ use std::{
     time::Duration,
 };
 
-/// From the news that this node holds a group to the first look: it has announced the group four times by then.
+/// Delay from a takeover to the first check. The holder has announced itself four times by then.
 const FIRST: Duration = Duration::from_millis(400);
-/// From one look to the next while all is well, or while nothing is to be learnt.
+/// The interval while all is well, or while the gateway reveals nothing.
 const REST: Duration = Duration::from_secs(30);
-/// A gateway that does not answer at all may only just not be reached: so many looks in a row are soon.
+/// Quick retries for a gateway that does not reply at all, which may be briefly unreachable.
 const SOON: u32 = 8;
-/// So many looks in a row have to find the same before it is told: in between the VIP is announced again.
+/// Consecutive stale results before one is reported. The VIP is re-announced in between.
 const TOLD_AFTER: u32 = 4;
-/// Most addresses that are looked for at a time: a gateway limits how many echo requests it answers.
+/// Maximum addresses checked at once, since gateways rate-limit echo replies.
 const MOST_AT_A_TIME: usize = 64;
 
 /// A group that this node holds.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Held {
-    /// What tells this holding from an earlier one.
+    /// Distinguishes this tenure from earlier ones.
     pub tenure: u64,
-    /// Where.
     pub interface: String,
-    /// Its addresses.
     pub vips: BTreeSet<IpAddr>,
 }
 
-/// The VIPs of some groups, for which the gateways of their interface are to be asked.
+/// A batch of VIPs to check against the gateways of one interface.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Look {
-    /// Where.
     pub interface: String,
     groups: BTreeSet<VipName>,
-    /// The addresses of the groups.
     pub vips: BTreeSet<IpAddr>,
 }
 
-/// What a look has found of a gateway and a VIP.
+/// The state of a gateway's cache entry for a VIP.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Cache {
-    /// The answer came to the VIP.
+    /// The reply to the VIP arrived.
     Right,
-    /// It did not, but that to this node's own address did.
+    /// Only the reply to this node's own address arrived.
     Stale,
-    /// No answer came at all.
+    /// No reply arrived.
     Unknown,
 }
 
-/// What a look has found: for each VIP and gateway.
+/// The results of a batch, by VIP and gateway.
 pub type Found = BTreeMap<(IpAddr, IpAddr), Cache>;
 
 #[derive(Clone, Debug)]
 struct Looked {
     held: Held,
     turn: Turn,
-    /// For how many looks in a row a gateway has had another Ethernet address for which VIP.
+    /// Consecutive stale results, by VIP and gateway.
     stale: BTreeMap<(IpAddr, IpAddr), u32>,
 }
 
-/// See the file's first line.
+/// The check schedule and results of each held group.
 #[derive(Clone, Default, Debug)]
 pub struct Caches(BTreeMap<VipName, Looked>);
 
 impl Caches {
-    /// What this node holds.
+    /// Replaces the set of held groups.
     pub fn held_are(&mut self, held: BTreeMap<VipName, Held>, now: BootInstant) {
         let mut former = std::mem::take(&mut self.0);
         let looked = held.into_iter().map(|(group, held)| match former.remove(&group).filter(|looked| looked.held == held) {
@@ -80,12 +76,13 @@ impl Caches {
         self.0 = looked.collect();
     }
 
-    /// When [`Caches::due`] has something to say.
+    /// The time of the next check.
     pub fn deadline(&self) -> Option<BootInstant> {
         self.0.values().map(|looked| looked.turn.deadline()).min()
     }
 
-    /// What is to be looked for now, answered with [`Caches::found`]. What is left comes at the next call.
+    /// The batch to check now. Its results must be recorded; the remainder comes with the next
+    /// call.
     pub fn due(&self, now: BootInstant) -> Option<Look> {
         let mut due: Vec<(&VipName, &Looked)> = self.0.iter().filter(|(_, looked)| looked.turn.deadline() <= now).collect();
         due.sort_by_key(|(_, looked)| looked.turn.deadline());
@@ -101,7 +98,7 @@ impl Caches {
         Some(look)
     }
 
-    /// What a look has found.
+    /// Records the results of a batch.
     pub fn found(&mut self, look: &Look, found: &Found, now: BootInstant) {
         for (_, Looked { held, turn, stale }) in self.0.iter_mut().filter(|(group, _)| look.groups.contains(*group)) {
             let before = std::mem::take(stale);
@@ -123,12 +120,13 @@ impl Caches {
         }
     }
 
-    /// The groups that a gateway looks for elsewhere.
+    /// The groups for which some gateway has a stale entry.
     pub fn amiss(&self) -> BTreeSet<VipName> {
         self.0.iter().filter(|(_, looked)| !looked.stale.is_empty()).map(|(group, _)| group.clone()).collect()
     }
 
-    /// What others are told: the VIPs that a gateway looks for elsewhere though they were announced again, and which gateway.
+    /// The results to gossip: the VIPs whose entry stays stale despite re-announcing, with the
+    /// gateway.
     pub fn told(&self) -> BTreeMap<IpAddr, IpAddr> {
         let lasting = self.0.values().flat_map(|looked| &looked.stale).filter(|(_, times)| **times >= TOLD_AFTER);
         lasting.map(|((vip, gateway), _)| (*vip, *gateway)).collect()
@@ -151,7 +149,8 @@ mod tests {
         [("web".parse().unwrap(), Held { tenure, interface: "eth0".to_owned(), vips: [VIP].into() })].into()
     }
 
-    /// Looks whenever it is due, until then: when, whether it is to be announced again, and whether others are told.
+    /// Checks on schedule until `until`. Returns each check's time, and whether it led to a
+    /// re-announcement and to a report.
     fn looks(caches: &mut Caches, until: u64, cache: impl Fn(u64) -> Cache) -> Vec<(u64, bool, bool)> {
         let mut log = Vec::new();
         while let Some(now) = caches.deadline().filter(|now| *now < at(until)) {
@@ -164,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gateway_that_looks_elsewhere_is_told_when_announcing_has_not_helped() {
+    fn stale_gateway_is_reported_if_announcing_fails() {
         let mut caches = Caches::default();
         caches.held_are(holding(1), at(0));
         let log = looks(&mut caches, 40_000, |now| if now < 9000 { Cache::Stale } else { Cache::Right });
@@ -172,13 +171,13 @@ mod tests {
         assert_eq!(log, [&expected[..], &[(11_900, false, false)]].concat());
         assert_eq!(looks(&mut caches, 80_000, |_| Cache::Right), [(41_900, false, false), (71_900, false, false)]);
         caches.held_are(holding(2), at(80_000));
-        assert_eq!(caches.deadline(), Some(at(80_400)), "it was taken anew");
+        assert_eq!(caches.deadline(), Some(at(80_400)), "a new tenure restarts the checks");
         caches.held_are(BTreeMap::new(), at(80_000));
         assert_eq!(caches.deadline(), None);
     }
 
     #[test]
-    fn groups_of_one_interface_are_looked_for_together_and_each_has_its_own_result() {
+    fn groups_are_batched_by_interface() {
         let held = |interface: &str, first: u8| Held {
             tenure: 1,
             interface: interface.to_owned(),
@@ -199,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gateway_that_does_not_answer_is_asked_soon_at_first_and_nothing_is_said_of_it() {
+    fn silent_gateway_is_retried_but_not_reported() {
         let mut caches = Caches::default();
         caches.held_are(holding(1), at(0));
         let log = looks(&mut caches, 90_000, |_| Cache::Unknown);

@@ -1,4 +1,5 @@
-//! What neighbours say of VIPs that does not fit their holder: who answers instead or besides, and which gateway looks elsewhere. Pure.
+//! Derives conditions from neighbours' reports: address conflicts, unanswered VIPs and stale
+//! gateway entries.
 
 use super::seen::{holders, owner};
 use crate::{
@@ -12,45 +13,40 @@ use std::{
     net::IpAddr,
 };
 
-/// Names and addresses in one line, as many as stay readable.
+/// Maximum names or addresses in one line.
 const NAMED: usize = 4;
-/// What to look at where a machine answers by ARP for an address that it has on another interface.
-const ARP_SILENCE: &str = "whether something has changed `net.ipv4.conf.*.arp_ignore`";
+/// The thing to check when a machine answers ARP for an address on another of its interfaces.
+const ARP_SILENCE: &str = "whether `net.ipv4.conf.*.arp_ignore` was changed";
 
-/// Who is taken for the holder.
+/// The way in which neighbours disagree with the holder.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Mistaken {
-    /// A machine that answers for it.
+    /// Another machine replies for the VIP.
     Answers {
-        /// Its Ethernet address.
         mac: Mac,
-        /// The member and the interface that have it; `None`: it is no member's.
+        /// The member and interface with this MAC, if any.
         owner: Option<(NodeName, String)>,
-        /// The holder answers as well.
+        /// True if the holder replies too.
         besides: bool,
     },
-    /// Nobody answers.
+    /// No machine replies.
     Nobody,
-    /// Whoever this gateway takes for it: it answers the holder's own address, and not the VIP.
+    /// This gateway replies to the holder's own address but not to the VIP.
     Gateway(IpAddr),
 }
 
-/// The addresses of a group for which neighbours take the same one for the holder.
+/// The addresses of a group that share one kind of disagreement.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Disagreement {
-    /// The group.
     pub group: VipName,
-    /// Who holds it.
     pub holder: NodeName,
-    /// Who is taken for the holder.
     pub mistaken: Mistaken,
-    /// Which addresses.
     pub addresses: BTreeSet<IpAddr>,
-    /// The members that have found it.
+    /// The members that reported it.
     pub seen_by: BTreeSet<NodeName>,
 }
 
-/// All that members that are heard say now.
+/// The disagreements that reachable members currently report.
 pub fn disagreements(state: &ClusterState, view: &ClusterView) -> Vec<Disagreement> {
     let is_amiss = |heard: &NodeView| heard.live && !(heard.neighbours.answers.is_empty() && heard.neighbours.stale.is_empty());
     let saying: Vec<(&NodeName, &NodeView)> =
@@ -91,7 +87,7 @@ pub fn disagreements(state: &ClusterState, view: &ClusterView) -> Vec<Disagreeme
     named.collect()
 }
 
-/// Those that answer and are not the holder, who may do so by the group's own Ethernet address.
+/// Classifies the replying MACs other than the holder's own and the group's virtual MAC.
 fn mistaken(view: &ClusterView, (holder, virtual_mac): (&NodeName, Option<Mac>), macs: &BTreeSet<Mac>) -> Vec<Mistaken> {
     if macs.is_empty() {
         return vec![Mistaken::Nobody];
@@ -107,7 +103,6 @@ fn mistaken(view: &ClusterView, (holder, virtual_mac): (&NodeName, Option<Mac>),
     named.collect()
 }
 
-/// One line for `status`, with the next step.
 impl Problem for Disagreement {
     fn code(&self) -> &'static str {
         match self.mistaken {
@@ -120,7 +115,7 @@ impl Problem for Disagreement {
     fn severity(&self) -> Severity {
         match self.mistaken {
             Mistaken::Answers { .. } | Mistaken::Gateway(_) => Severity::Critical,
-            // The fault may be on the side of the node that has looked.
+            // The fault may be on the prober's side.
             Mistaken::Nobody => Severity::Warning,
         }
     }
@@ -136,15 +131,15 @@ impl Problem for Disagreement {
             (false, true) => ("neighbour discovery", "`ip -6 neighbour show proxy`"),
         };
         match self.mistaken {
-            Mistaken::Answers { owner: Some(_), .. } => format!("see there whether the agent runs, `ip address`, and {silence}"),
+            Mistaken::Answers { owner: Some(_), .. } => format!("on that node, check that the agent runs, `ip address`, and {silence}"),
             Mistaken::Answers { owner: None, .. } => {
-                "find that machine by the switch's table of Ethernet addresses, and take the address off it".to_owned()
+                "find that machine in the switch's MAC table, and remove the address from it".to_owned()
             }
             Mistaken::Nobody => {
-                format!("see whether frames pass between them, and whether something on {} filters {by}", self.holder)
+                format!("check that frames pass between them, and that nothing on {} filters {by}", self.holder)
             }
             Mistaken::Gateway(_) => {
-                "clear the gateway's entry of the VIP (`ip neighbour`), and see whether it filters what comes from there"
+                "clear the gateway's neighbour entry for the VIP (`ip neighbour`), and check whether it filters packets from the VIP"
                     .to_owned()
             }
         }
@@ -171,17 +166,17 @@ impl Display for Disagreement {
             Mistaken::Answers { mac, owner, besides } => {
                 let answered = if *besides { "also answered" } else { "answered" };
                 let instead = if *besides { "" } else { " instead" };
-                write!(f, "{vips} of VIP group {group}, which {holder} holds, is {answered} by ")?;
+                write!(f, "{vips} of VIP group {group}, active on {holder}, is {answered} by ")?;
                 match owner {
-                    Some((node, interface)) => write!(f, "{node}{instead} ({mac}, its {interface}; seen by {seen_by})"),
-                    None => write!(f, "{mac}{instead}, which is no member's (seen by {seen_by})"),
+                    Some((node, interface)) => write!(f, "{node}{instead} ({mac} on {interface}; seen by {seen_by})"),
+                    None => write!(f, "{mac}{instead}, which is not a cluster member (seen by {seen_by})"),
                 }
             }
             Mistaken::Nobody => {
-                write!(f, "nobody answers for {vips} of VIP group {group}, which {holder} holds (seen by {seen_by})")
+                write!(f, "no host answers for {vips} of VIP group {group}, active on {holder} (seen by {seen_by})")
             }
             Mistaken::Gateway(gateway) => {
-                write!(f, "gateway {gateway} answers {holder}, but not {vips} of VIP group {group}, which it holds")
+                write!(f, "gateway {gateway} replies to {holder}, but not to its VIP {vips} (VIP group {group})")
             }
         }
     }
@@ -216,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stranger_is_named_by_its_ethernet_address_and_a_member_by_its_name() {
+    fn conflict_names_the_mac_or_the_member() {
         let (state, mut view) = world();
         assert_eq!(lines(&state, &view), [""; 0]);
         says(&mut view, "r1", &[11, 66]);
@@ -224,17 +219,17 @@ mod tests {
         assert_eq!(
             lines(&state, &view),
             [
-                "192.0.2.100 of VIP group front, which d1 holds, is also answered by 02:00:c0:00:02:42, which is no member's (seen by r1, r2): find that machine by the switch's table of Ethernet addresses, and take the address off it"
+                "192.0.2.100 of VIP group front, active on d1, is also answered by 02:00:c0:00:02:42, which is not a cluster member (seen by r1, r2): find that machine in the switch's MAC table, and remove the address from it"
             ]
         );
         says(&mut view, "r1", &[12]);
         says(&mut view, "r2", &[11]);
         let [line] = <[String; 1]>::try_from(lines(&state, &view)).unwrap();
-        assert!(line.contains("is answered by d2 instead (02:00:c0:00:02:0c, its eth0; seen by r1)"), "{line}");
+        assert!(line.contains("is answered by d2 instead (02:00:c0:00:02:0c on eth0; seen by r1)"), "{line}");
     }
 
     #[test]
-    fn the_groups_own_ethernet_address_is_its_holders() {
+    fn virtual_mac_counts_as_the_holders() {
         let (mut state, mut view) = world();
         view.nodes
             .get_mut(&name::<NodeName>("r1"))
@@ -242,14 +237,14 @@ mod tests {
             .neighbours
             .answers
             .insert(host(100), [Mac([0, 0, 0x5e, 0, 1, 51])].into());
-        assert!(lines(&state, &view)[0].contains("is answered by 00:00:5e:00:01:33 instead, which is no member's"));
+        assert!(lines(&state, &view)[0].contains("is answered by 00:00:5e:00:01:33 instead, which is not a cluster member"));
         let instance = VrrpInstance { virtual_mac: true, ..VrrpInstance::new(51) };
         state.rules.vips.get_mut(&name::<VipName>("front")).unwrap().vrrp = Some(instance);
         assert_eq!(lines(&state, &view), [""; 0]);
     }
 
     #[test]
-    fn that_nobody_answers_and_that_a_gateway_looks_elsewhere_is_told() {
+    fn unanswered_vip_and_stale_gateway_are_reported() {
         let (state, mut view) = world();
         says(&mut view, "r1", &[]);
         view.nodes.get_mut(&name::<NodeName>("d1")).unwrap().neighbours.stale.insert(host(100), host(1));
@@ -260,21 +255,21 @@ mod tests {
         );
         assert_eq!(
             found[0].to_string().split(" (").next(),
-            Some("nobody answers for 192.0.2.100 of VIP group front, which d1 holds")
+            Some("no host answers for 192.0.2.100 of VIP group front, active on d1")
         );
-        assert!(found[1].to_string().starts_with("gateway 192.0.2.1 answers d1, but not 192.0.2.100 of VIP group front"));
+        assert!(found[1].to_string().starts_with("gateway 192.0.2.1 replies to d1, but not to its VIP 192.0.2.100 (VIP group front)"));
     }
 
     #[test]
-    fn what_was_said_before_a_move_is_measured_by_the_new_holder() {
+    fn reports_are_judged_against_the_new_holder() {
         let (state, mut view) = world();
         says(&mut view, "r1", &[12]);
         holds(&mut view, "d2", Holding::Held { epoch: 2, since_unix_ms: 0 });
-        assert_eq!(lines(&state, &view), [""; 0], "two say that they hold it");
+        assert_eq!(lines(&state, &view), [""; 0], "two nodes claim it");
         holds(&mut view, "d1", Holding::NotHeld);
         assert_eq!(lines(&state, &view), [""; 0]);
         view.nodes.get_mut(&name::<NodeName>("r1")).unwrap().live = false;
         says(&mut view, "r1", &[11]);
-        assert_eq!(lines(&state, &view), [""; 0], "it is not heard any more");
+        assert_eq!(lines(&state, &view), [""; 0], "the reporter is unreachable");
     }
 }

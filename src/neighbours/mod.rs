@@ -1,8 +1,8 @@
-//! Whom neighbours take for the holder of a VIP: some members ask who answers for it, by ARP or neighbour discovery, its holder asks gateways where they look for it, and has it
-//! announced again while they do not agree.
+//! Detects hosts and gateways that disagree about who holds a VIP.
 //!
-//! What they find is gossiped ([`NeighbourReport`](crate::model::NeighbourReport)), and nothing is said while all is well. Here is none of the guard's work:
-//! a VIP is held and announced without any of it.
+//! A few members probe each VIP by ARP or neighbour discovery, and the holder tests its gateways'
+//! caches. While they disagree, the holder re-announces the VIP. Only disagreements are gossiped.
+//! The guard holds and announces VIPs independently of all this.
 
 mod again;
 mod askers;

@@ -1,4 +1,4 @@
-//! Who holds a VIP group, and which machine has an Ethernet address, as members gossip it. Pure.
+//! Looks up the holders of VIP groups and the owners of MAC addresses in the gossip view.
 
 use crate::{
     gossip::ClusterView,
@@ -10,13 +10,12 @@ use std::collections::BTreeMap;
 /// The holder of a group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Holder<'a> {
-    /// Which node.
     pub node: &'a NodeName,
-    /// What tells this holding from an earlier one of the same node.
+    /// Distinguishes this tenure from earlier ones of the same node.
     pub tenure: u64,
 }
 
-/// The holder of each group that exactly one node says it holds: while the news of a change travels, nobody knows.
+/// The holder of each group that exactly one node claims. During a move there may be none.
 pub fn holders<'a>(state: &ClusterState, view: &'a ClusterView) -> BTreeMap<&'a VipName, Holder<'a>> {
     let mut claims: BTreeMap<&VipName, Vec<Holder<'_>>> = BTreeMap::new();
     for (node, heard) in view.nodes.iter().filter(|(node, heard)| heard.live && state.nodes.contains_key(*node)) {
@@ -29,7 +28,7 @@ pub fn holders<'a>(state: &ClusterState, view: &'a ClusterView) -> BTreeMap<&'a 
     claims.into_iter().filter_map(|(group, of)| <[_; 1]>::try_from(of).ok().map(|[holder]| (group, holder))).collect()
 }
 
-/// What tells this holding from an earlier one; `None`: the group is not held.
+/// A value that distinguishes this tenure from earlier ones; `None` if the group is not held.
 pub fn tenure(holding: &Holding) -> Option<u64> {
     match holding {
         Holding::Held { epoch, .. } => Some(*epoch),
@@ -38,7 +37,7 @@ pub fn tenure(holding: &Holding) -> Option<u64> {
     }
 }
 
-/// The member and the interface that have an Ethernet address.
+/// The member and interface that have a MAC address.
 pub fn owner(view: &ClusterView, mac: Mac) -> Option<(&NodeName, &str)> {
     view.nodes.iter().find_map(|(node, heard)| {
         let (interface, _) = heard.neighbours.lans.iter().find(|(_, lan)| lan.mac == mac)?;

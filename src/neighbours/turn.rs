@@ -1,14 +1,12 @@
-//! When something that may not be as it should be is looked at again: soon while it is not, rarely while it is. Pure.
+//! Schedules a recurring check: with back-off while it fails, and rarely while it passes.
 
 use crate::clock::BootInstant;
 use std::time::Duration;
 
-/// The first pause after a look that found something amiss; then it doubles,
+/// The delay after the first failure. It doubles with each further one.
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
-/// up to this.
 const LONGEST_PAUSE: Duration = Duration::from_secs(4);
 
-/// See the file's first line.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Turn {
     next: BootInstant,
@@ -16,34 +14,34 @@ pub struct Turn {
 }
 
 impl Turn {
-    /// The first look is due then.
+    /// Schedules the first check.
     pub fn begin(first: BootInstant) -> Self {
         Self { next: first, amiss: 0 }
     }
 
-    /// When the next look is due.
+    /// The time of the next check.
     pub fn deadline(&self) -> BootInstant {
         self.next
     }
 
-    /// All was well: the next look is due after `rest`.
+    /// Records a success, and schedules the next check after the given interval.
     pub fn well(&mut self, now: BootInstant, rest: Duration) {
         *self = Self { next: now + rest, amiss: 0 };
     }
 
-    /// Something was amiss.
+    /// Records a failure.
     pub fn amiss(&mut self, now: BootInstant) {
         self.next = now + pause(self.amiss);
         self.amiss = self.amiss.saturating_add(1);
     }
 
-    /// How many looks in a row have found something amiss.
+    /// The number of consecutive failures.
     pub fn times_amiss(&self) -> u32 {
         self.amiss
     }
 }
 
-/// The pause after so many looks, or attempts, in vain.
+/// The delay after `before` earlier failures.
 pub fn pause(before: u32) -> Duration {
     FIRST_PAUSE.saturating_mul(1 << before.min(8)).min(LONGEST_PAUSE)
 }
@@ -53,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn looks_are_soon_while_something_is_amiss_and_rare_while_all_is_well() {
+    fn backs_off_on_failure_and_resets_on_success() {
         let at = |millis| BootInstant::from_boot(Duration::from_millis(millis));
         let mut turn = Turn::begin(at(0));
         let mut looks = Vec::new();

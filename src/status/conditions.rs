@@ -1,4 +1,4 @@
-//! Gathers a status's conditions, dates them, and derives `problems` and `notes` from them. Pure.
+//! Collects a status's conditions, dates them, and derives `problems` and `notes` from them.
 
 mod cluster;
 pub mod node;

@@ -1,4 +1,4 @@
-//! Tells which directors are less fit to hold a VIP group, as they gossip it. Pure.
+//! Lists the directors that are degraded for a VIP group.
 
 use super::StatusInput;
 use crate::{
@@ -6,7 +6,7 @@ use crate::{
     model::{LessFit, VipGroup},
 };
 
-/// The directors that say so of themselves. What one said before it fell silent is not told.
+/// The reachable directors that report reduced fitness for the group.
 pub(super) fn directors(sources: &StatusInput<'_>, group: &VipGroup) -> Vec<LessFitDirector> {
     let less_fit = sources.state.directors().filter_map(|node| {
         let heard = sources.view.nodes.get(&node.name).filter(|heard| heard.live)?;

@@ -1,4 +1,4 @@
-//! What is said of servers that administrators have taken out of service. Pure.
+//! Warnings and notes about drained, disabled and reweighted servers.
 
 use super::conditions::note::Note;
 use crate::{
@@ -8,11 +8,11 @@ use crate::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Most servers that one note names.
+/// Maximum servers named in one note.
 const NAMED: usize = 8;
 
-/// What clients of the services notice after an administrator has changed what is said of `changed`, one line each. `decisions`: this director's, of
-/// about now.
+/// Warnings about the impact on clients of a change to the `changed` servers, one line each.
+/// `decisions` are this director's current ones.
 pub fn consequences(state: &ClusterState, decisions: &Decisions, changed: &[Target]) -> Vec<String> {
     let services: BTreeSet<&ServiceName> =
         changed.iter().filter(|target| !takes(state, target, None)).map(|target| &target.service).collect();
@@ -25,17 +25,17 @@ pub fn consequences(state: &ClusterState, decisions: &Decisions, changed: &[Targ
         if !service.servers.keys().map(target).any(|target| takes(state, &target, known.get(&target).copied())) {
             lines.push(match &service.when_down.sorry_server {
                 Some(sorry) => {
-                    format!("service {name}: no server takes new connections now; the sorry server {} answers", sorry.address)
+                    format!("service {name}: no server accepts new connections now; the sorry server {} is active", sorry.address)
                 }
                 None => format!(
-                    "service {name}: no server takes new connections now, and there is no sorry server: new clients get no answer"
+                    "service {name}: no server accepts new connections now, and there is no sorry server: new clients will fail"
                 ),
             });
         } else if let Some(instead) =
             refuses_some(service).filter(|_| changed.iter().any(|target| is_quiesced(state, target, service)))
         {
             lines.push(format!(
-                "service {name}: its scheduler {} gives a part of the clients to a server of weight 0, and these get no answer: {instead}",
+                "service {name}: the {} scheduler still sends some clients to a server of weight 0, and they fail: {instead}",
                 service.scheduler
             ));
         }
@@ -43,14 +43,14 @@ pub fn consequences(state: &ClusterState, decisions: &Decisions, changed: &[Targ
     lines
 }
 
-/// Whether a server gets new connections, as far as this director knows.
+/// Returns true if the server gets new connections, as far as this director knows.
 fn takes(state: &ClusterState, target: &Target, presence: Option<&Presence>) -> bool {
     let server = state.rules.server(target).map(|(_, server)| server);
     let is_up = || !matches!(state.verdicts.get(target), Some((Verdict::Down, _)));
     server.is_some_and(|server| takes_new(state, target, server))
         && match presence {
             Some(Presence::In { .. } | Presence::Kept { .. } | Presence::Spared { .. }) => true,
-            // It was out until now for what an administrator said, or another director forwards to it.
+            // The server was disabled until now, or another director forwards to it.
             None | Some(Presence::Out(OutReason::NotHolder | OutReason::Disabled)) => is_up(),
             Some(Presence::Out(_)) => false,
         }
@@ -61,22 +61,22 @@ fn is_quiesced(state: &ClusterState, target: &Target, service: &Service) -> bool
     target.service == service.name && !is_disabled && !takes(state, target, None)
 }
 
-/// What to do where the scheduler gives clients to a server of weight 0, and these get no answer.
+/// Returns advice if the scheduler sends clients to servers of weight 0.
 fn refuses_some(service: &Service) -> Option<String> {
     let instead = match &service.scheduler {
-        hashing @ (Scheduler::Sh | Scheduler::Mh) => format!("set its flag {hashing}-fallback, or disable the server"),
+        hashing @ (Scheduler::Sh | Scheduler::Mh) => format!("set the {hashing}-fallback flag, or disable the server"),
         _ => "disable the server".to_owned(),
     };
     service.scheduler.refuses_for_weight_0(service.scheduler_flags).then_some(instead)
 }
 
-/// The nodes that administrators keep empty, and how that ends.
+/// The note on nodes in maintenance.
 pub(super) fn note_of_nodes(state: &ClusterState) -> Option<Note> {
     let names: Vec<String> = state.nodes_in_maintenance.keys().map(ToString::to_string).collect();
     (!names.is_empty()).then_some(Note::NodesInMaintenance(names))
 }
 
-/// The servers that are drained or disabled, and how that ends.
+/// The note on drained and disabled servers.
 pub(super) fn note(state: &ClusterState) -> Option<Note> {
     let halted: Vec<String> = state
         .maintenance
@@ -100,12 +100,12 @@ pub fn override_notes(state: &ClusterState, rules: &RuleSet, unix_s: u64) -> Vec
         let Some((_, server)) = rules.server(target) else { continue };
         let is_carried = state.maintenance.get(target) != Some(set);
         if let Some(halt) = set.halt.filter(|_| is_carried && after.drained_by_node(target).is_none()) {
-            notes.push(format!("server {target} stays {}, as it was before: `lvs-agent enable {target}` ends that", halt.value));
+            notes.push(format!("server {target} stays {}: `lvs-agent enable {target}` restores it", halt.value));
         }
         let is_changed = is_carried || state.rules.server(target).is_none_or(|(_, former)| former.weight != server.weight);
         if let Some(weight) = set.weight.filter(|weight| is_changed && weight.value != server.weight) {
             notes.push(format!(
-                "server {target}: the override of weight {} hides the file's weight {}: `lvs-agent weight {target} --reset` removes it",
+                "server {target}: the weight override {} hides the configured weight {}: `lvs-agent weight {target} --reset` removes it",
                 weight.value.0, server.weight.0
             ));
         }
@@ -115,7 +115,7 @@ pub fn override_notes(state: &ClusterState, rules: &RuleSet, unix_s: u64) -> Vec
     notes
 }
 
-/// Everything that administrators have set beside the rules, one line each.
+/// All runtime overrides of the configuration, one line each.
 pub fn overrides(state: &ClusterState) -> Vec<String> {
     let nodes = state.nodes_in_maintenance.keys().map(|name| format!("node {name} is in maintenance"));
     let servers = state.maintenance.iter().flat_map(|(target, set)| {
@@ -124,7 +124,7 @@ pub fn overrides(state: &ClusterState) -> Vec<String> {
             Halt::Disabled => format!("server {target} is disabled"),
         });
         halt.into_iter()
-            .chain(set.weight.map(|weight| format!("server {target} has weight {} instead of the file's", weight.value.0)))
+            .chain(set.weight.map(|weight| format!("server {target} has a weight override of {}", weight.value.0)))
     });
     nodes.chain(servers).collect()
 }

@@ -1,4 +1,4 @@
-//! The note that real servers have the majority of the votes: what follows, and what changes it. Pure.
+//! The note that Raft quorum depends on real servers.
 
 use super::conditions::note::Note;
 use crate::{
@@ -8,11 +8,12 @@ use crate::{
 };
 use std::collections::BTreeSet;
 
-/// `None` while directors and witnesses have half of the votes or more.
+/// Returns `None` while directors and witnesses have at least half of the votes.
 ///
-/// It is a note and no problem. With one director and some real servers all works, the majority goes only with the last
-/// server, and by default a director then holds the VIP by fallback. A problem that is always there would hide the others, and wake whoever
-/// watches `problems`. What such a cluster cannot do in that hour is to take in a new server, which its operator should know before.
+/// This is a note, not a problem. A cluster of one director and some real servers works: quorum is
+/// lost only with the last server, and by default the director then keeps the VIP in fallback mode.
+/// A permanent problem would hide others and page whoever monitors `problems`. But such a cluster
+/// cannot admit a new server during that outage, which its operator should know beforehand.
 pub(super) fn note(state: &ClusterState, voters: &BTreeSet<NodeId>) -> Option<Note> {
     let is_server = |node: &&NodeRecord| precedence(node) == Precedence::RealServer;
     let voting: Vec<&NodeRecord> = voters.iter().filter_map(|id| state.node_by_id(*id)).collect();
@@ -26,7 +27,8 @@ pub(super) fn note(state: &ClusterState, voters: &BTreeSet<NodeId>) -> Option<No
     Some(Note::RealServersDecide { servers, voters: voting.len(), lacking, idle: names(idle.into_iter()) })
 }
 
-/// How many more directors and witnesses give them the majority, in a cluster of so many members that has `others` of them.
+/// The number of extra directors and witnesses needed for a majority, given `others` of them among
+/// `members`.
 fn lacking(others: usize, members: usize) -> usize {
     let enough = |more: &usize| (others + more) * 2 > voter_limit(members + more, others + more);
     (0..MAX_VOTERS).find(enough).unwrap_or(MAX_VOTERS)
@@ -47,7 +49,7 @@ mod tests {
         rules::fixture::joined,
     };
 
-    /// Members that join in this order, of which the first few vote.
+    /// The note for members that join in this order, of which the first `voters` vote.
     fn said(voters: usize, roles: &[Role]) -> Option<String> {
         let mut state = ClusterState::default();
         for (number, role) in (1_u8..).zip(roles) {
@@ -58,33 +60,33 @@ mod tests {
     }
 
     #[test]
-    fn one_director_and_four_real_servers_are_told_what_one_more_director_changes() {
+    fn real_server_majority_suggests_another_director() {
         let found = said(5, &[Director, RealServer, RealServer, RealServer, RealServer]).unwrap();
         assert!(
-            found.starts_with("4 of 5 voters are real servers only (r2, r3, r4, r5). Without them there is no majority:"),
+            found.starts_with("Raft quorum depends on real servers: 4 of 5 voters are real servers only (r2, r3, r4, r5). If they fail,"),
             "{found}"
         );
-        assert!(found.ends_with(": one more director or witness would vote instead of a real server"), "{found}");
+        assert!(found.ends_with(": add one more director or witness"), "{found}");
     }
 
     #[test]
-    fn nothing_is_said_where_directors_and_witnesses_have_the_majority() {
+    fn no_note_without_real_server_majority() {
         assert_eq!(said(5, &[Director, Director, Witness, RealServer, RealServer, RealServer]), None);
         assert_eq!(said(3, &[Director, Witness, RealServer, RealServer]), None);
         assert_eq!(said(1, &[Director, RealServer]), None);
-        assert_eq!(said(2, &[Director, RealServer, RealServer]), None, "half of them, while the voters change");
+        assert_eq!(said(2, &[Director, RealServer, RealServer]), None, "exactly half, during a voter change");
     }
 
     #[test]
-    fn a_second_director_is_enough_where_a_fifth_member_would_add_voters() {
+    fn second_director_suffices_with_four_members() {
         let found = said(3, &[Director, RealServer, RealServer, RealServer]).unwrap();
-        assert!(found.starts_with("2 of 3 voters are real servers only (r2, r3)."), "{found}");
-        assert!(found.ends_with(": one more director or witness would vote instead of a real server"), "{found}");
+        assert!(found.starts_with("Raft quorum depends on real servers: 2 of 3 voters are real servers only (r2, r3)."), "{found}");
+        assert!(found.ends_with(": add one more director or witness"), "{found}");
     }
 
     #[test]
-    fn directors_that_do_not_vote_are_named() {
+    fn non_voting_directors_are_named() {
         let found = said(5, &[Director, Director, RealServer, RealServer, RealServer, Director, Witness]).unwrap();
-        assert!(found.ends_with(": d6, w7 could vote instead: `lvs-agent node list` says why not"), "{found}");
+        assert!(found.ends_with(": d6, w7 could vote instead; `lvs-agent node list` shows why not"), "{found}");
     }
 }

@@ -1,4 +1,4 @@
-//! Builds the answer to `GET /v1/status` from everything the worker knows. Pure.
+//! Builds the response to `GET /v1/status` from the worker's state, without I/O.
 
 pub mod conditions;
 mod less_fit;
@@ -27,33 +27,27 @@ use crate::{
 };
 use std::{collections::BTreeMap, time::Duration};
 
-/// The input of a status.
+/// Everything from which a status is built.
 pub struct StatusInput<'a> {
-    /// The node whose status it is.
     pub me: &'a NodeName,
-    /// The replicated state.
     pub state: &'a ClusterState,
-    /// The cluster view of gossip.
     pub view: &'a ClusterView,
-    /// The view of this node's Raft.
     pub raft: &'a RaftView,
-    /// The last result of reconciling.
     pub report: &'a ReconcileReport,
-    /// What this node's probes see.
+    /// This node's health check results.
     pub own: &'a BTreeMap<Target, Observation>,
-    /// Why each member votes or does not.
+    /// The reason why each member is or is not a Raft voter.
     pub voters_why: &'a BTreeMap<NodeName, String>,
     /// The roles in this node's agent.toml.
     pub configured: &'a Roles,
-    /// The parts of this node's agent.toml and interfaces that do not fit the rules.
+    /// Mismatches between the cluster configuration and this node's agent.toml or interfaces.
     pub interfaces: &'a [conditions::node::LocalProblem],
     /// The conditions that this node's tasks have posted.
     pub posted: &'a [Condition],
     /// The start times of the conditions in the last status.
     pub start_times: &'a conditions::StartTimes,
-    /// Time now, for ages.
     pub unix_now: Duration,
-    /// Only this service is asked for.
+    /// Limits the status to this service.
     pub service: Option<&'a ServiceName>,
 }
 
@@ -129,7 +123,7 @@ fn node_status(sources: &StatusInput<'_>, name: &NodeName, id: NodeId) -> NodeSt
 
 fn vip_status(sources: &StatusInput<'_>, group: &VipGroup) -> VipStatus {
     let live = sources.view.nodes.iter().filter(|(name, node)| node.live && sources.state.nodes.contains_key(*name));
-    // A lease counts before a fallback, which has no epoch.
+    // A lease outranks a fallback claim, which has no epoch.
     let mut claims: Vec<(Option<u64>, u64, &NodeName)> = live
         .filter_map(|(name, node)| match node.holding.get(&group.name) {
             Some(Holding::Held { epoch, since_unix_ms }) => Some((Some(*epoch), *since_unix_ms, name)),
@@ -139,7 +133,7 @@ fn vip_status(sources: &StatusInput<'_>, group: &VipGroup) -> VipStatus {
             Some(Holding::Backup { .. } | Holding::NotHeld) | None => None,
         })
         .collect();
-    // The latest claim counts: the new holder's gossip arrives before the former holder's.
+    // The latest claim wins: the new holder's gossip may arrive before the former holder's.
     claims.sort_by(|a, b| b.cmp(a));
     let newest = claims.first();
     let (in_place, missing) = placement(sources, group);
@@ -173,7 +167,7 @@ fn vip_status(sources: &StatusInput<'_>, group: &VipGroup) -> VipStatus {
     }
 }
 
-/// The real servers of the group's services that have the VIP in place, and those that should have.
+/// The group's real servers that have the VIP configured, and those that lack it.
 fn placement(sources: &StatusInput<'_>, group: &VipGroup) -> (Vec<NodeName>, Vec<MissingVip>) {
     let StatusInput { state, view, .. } = sources;
     let services = state.rules.services.values().filter(|service| service.vip == group.name);
@@ -186,7 +180,7 @@ fn placement(sources: &StatusInput<'_>, group: &VipGroup) -> (Vec<NodeName>, Vec
             Some(Ok(())) => in_place.push(node.clone()),
             Some(Err(why)) => missing.push(MissingVip { node: node.clone(), why: why.clone() }),
             None => {
-                missing.push(MissingVip { node: node.clone(), why: "its agent has not said anything about it yet".to_owned() })
+                missing.push(MissingVip { node: node.clone(), why: "not yet reported by its agent".to_owned() })
             }
         }
     }

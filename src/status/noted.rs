@@ -1,4 +1,5 @@
-//! What observers note of servers that are up: certificates that end sooner than their checks allow (`expiry`), and translated answers that do not come back. Pure.
+//! Warnings about servers that are up: certificates that expire within their check's `expiry`, and
+//! NAT responses that bypass the director.
 
 use super::StatusInput;
 use crate::{
@@ -8,17 +9,16 @@ use crate::{
 };
 use std::{cell::LazyCell, collections::BTreeMap, time::Duration};
 
-/// Most lines.
+/// Maximum number of lines.
 const LINES: usize = 8;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Note {
-    /// When it ends.
     Certificate(CertificateEnd),
     NoWayBack,
 }
 
-/// One line for each service and note, by what its observers say.
+/// One problem per service and kind of warning, from the observers' reports.
 pub(super) fn problems(sources: &StatusInput<'_>) -> Vec<NotedProblem> {
     let heard = sources.view.observer_reports();
     let mut found = BTreeMap::<(&ServiceName, Note), Vec<&str>>::new();
@@ -28,7 +28,7 @@ pub(super) fn problems(sources: &StatusInput<'_>) -> Vec<NotedProblem> {
         if !has_expiry && !is_translated {
             continue;
         }
-        // Only the holder of the VIP hears whether answers come back.
+        // Only the VIP's holder can see whether responses return.
         let can_tell = |node: &NodeName| has_expiry || sources.view.holds(node, &service.vip);
         let reports = heard.iter().filter(|(node, report)| report.live && can_tell(node));
         let reports: Vec<&ObserverReport<'_>> = reports.map(|(_, report)| report).collect();
@@ -60,9 +60,9 @@ pub(super) fn problems(sources: &StatusInput<'_>) -> Vec<NotedProblem> {
 pub(super) enum NotedProblem {
     #[error("service {service}: the certificate of {servers} {end}")]
     Certificate { service: ServiceName, servers: String, end: CertificateEnd },
-    #[error("service {service}: answers of {servers} to other networks do not come back through the director")]
+    #[error("service {service}: responses from {servers} to other networks do not return through the director")]
     NoReturnPath { service: ServiceName, servers: String },
-    #[error("{0} more groups of servers have such problems")]
+    #[error("{0} more groups of servers have similar problems")]
     More(usize),
 }
 
@@ -93,7 +93,7 @@ impl Problem for NotedProblem {
         match self {
             Self::Certificate { .. } => "renew it",
             Self::NoReturnPath { .. } => {
-                "have them routed to the VIP group's address, or say `in_path = false` in the check if clients are answered all the same"
+                "route their responses through the VIP group's address, or set `in_path = false` in the check if clients are served anyway"
             }
             Self::More(_) => "see the votes in `lvs-agent status --json`",
         }

@@ -1,4 +1,5 @@
-//! Decides which VIP groups go to another director by themselves, and says why one is not where it prefers to be. Pure.
+//! Decides which VIP groups move automatically, and explains why a group is not on its preferred
+//! director.
 
 use super::conditions::note::Note;
 use super::{StatusInput, switchover::hindrance, unheld::could_hold, warnings::holder};
@@ -16,45 +17,39 @@ use std::{
     time::Duration,
 };
 
-/// A MASTER that is less fit for so long makes way for one that is well. What it is held against has stood the test before (`agent::fitness`).
+/// A MASTER that stays degraded this long yields to a healthy director. Its fitness has already
+/// passed its own hysteresis.
 const RELIEVED_AFTER: Duration = Duration::from_secs(10);
 
-/// A VIP group that a director holds by a lease, and who else could.
+/// A VIP group held by lease, and the directors that could take it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Seat {
-    /// Which group.
     pub group: VipName,
-    /// Which directors it prefers.
     pub preference: Preference,
-    /// Who holds it.
     pub holder: NodeName,
-    /// The other directors that could take it now, and that nothing speaks against. `true`: an administrator has moved it away from there.
+    /// The healthy directors that could take it now; true if an administrator moved it away from
+    /// one.
     pub others: BTreeMap<NodeName, bool>,
 }
 
-/// A VIP group that is to go from one director to another.
+/// A move of a VIP group between two directors.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Move {
-    /// Which group.
     pub group: VipName,
-    /// Its holder.
     pub from: NodeName,
-    /// Who is to hold it.
     pub to: NodeName,
 }
 
-/// A move that is made once it has been wanted for `after` without a break.
+/// A move that happens once it has been wanted continuously for `after`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct WantedMove {
-    /// The move.
     pub what: Move,
-    /// For how long.
     pub after: Duration,
-    /// Who holds what must not change meanwhile. Empty: it may.
+    /// The placement that must stay unchanged meanwhile; empty if it does not matter.
     pub unless_moved: BTreeMap<VipName, NodeName>,
 }
 
-/// The groups that may go to another director by themselves.
+/// The groups that may move automatically.
 pub fn seats(state: &ClusterState, view: &ClusterView) -> Vec<Seat> {
     let all = state.rules.rebalance.after.is_some();
     let groups = state.rules.vips.values().filter(|group| all || group.preference.preempt_after.is_some());
@@ -75,16 +70,17 @@ pub fn seats(state: &ClusterState, view: &ClusterView) -> Vec<Seat> {
     seat.collect()
 }
 
-/// The moves that are wanted. Each brings a group to a director that it prefers to its holder, or, without any that it prefers less, evens out how many
-/// groups directors hold. So there is an end to them, as long as directors neither come nor go.
+/// The moves to make. Each brings a group to a more preferred director, or evens out the groups
+/// without choosing a less preferred one. So they terminate, as long as the set of directors is
+/// stable.
 pub fn wanted_moves(seats: &[Seat], rebalance: Rebalance) -> Vec<WantedMove> {
     seats.iter().filter_map(way_back).chain(evens_out(seats, rebalance)).collect()
 }
 
-/// By VRRP a director that is less fit has a lower priority, and a fitter one takes over from it. These are the moves to fitter ones that do not do so by
-/// themselves, since `preempt` is off or delayed.
+/// Moves from a degraded VRRP MASTER to a healthy director. VRRP does this itself through
+/// priorities, unless `preempt` is off or delayed.
 pub fn reliefs(state: &ClusterState, view: &ClusterView) -> Vec<WantedMove> {
-    // Mostly all directors are well, so that no group has to be looked at.
+    // Usually no director is degraded, and no group needs checking.
     if view.nodes.values().all(|node| node.less_fit.is_empty()) {
         return Vec::new();
     }
@@ -100,7 +96,7 @@ fn relief(state: &ClusterState, view: &ClusterView, group: &VipGroup) -> Option<
             by_vrrp.filter(|(_, other)| other.sync == instance.sync).collect()
         }
     };
-    // The first of them takes the others along.
+    // The first group of a sync group takes the others along.
     let is_first = together.first().is_some_and(|(name, _)| **name == group.name);
     let is_left_alone = together.iter().any(|(_, instance)| !instance.preempt || !instance.preempt_delay.is_zero());
     let holder = holder(state, view, group).filter(|_| is_first && is_left_alone)?;
@@ -118,22 +114,23 @@ fn relief(state: &ClusterState, view: &ClusterView, group: &VipGroup) -> Option<
         Holding::Backup { priority, .. } => Some((*priority, name)),
         Holding::Held { .. } | Holding::Fallback { .. } | Holding::Master { .. } | Holding::NotHeld => None,
     });
-    // Whoever has the highest priority is the first to follow.
+    // The BACKUP with the highest priority takes over first.
     let (_, to) = backups.max()?;
     let what = Move { group: group.name.clone(), from: holder.clone(), to };
     Some(WantedMove { what, after: RELIEVED_AFTER, unless_moved: BTreeMap::new() })
 }
 
-/// Whether a director is to remember that an administrator has moved a group away from it: as long as the rules could bring the group back, and until the
-/// director `holds` it again or is emptied. (A restart of its agent forgets all.)
+/// Returns true if a director should keep remembering that an administrator moved a group away from
+/// it: while the configuration could move the group back, and until the director `holds` it again
+/// or enters maintenance. An agent restart forgets it too.
 pub fn remembers_move(state: &ClusterState, director: &NodeName, group: &VipName, holds: bool) -> bool {
     let spreads = state.rules.rebalance.after.is_some();
     let comes_back = state.rules.vips.get(group).is_some_and(|group| spreads || group.preference.preempt_after.is_some());
     comes_back && !holds && !state.is_in_maintenance(director)
 }
 
-/// Only the best director that could have a group gets it back, and not where an administrator has moved it away from there: then he wants it elsewhere, and
-/// the next best does not take it either.
+/// The preemption for a group, if any. Only the best available director preempts. If an
+/// administrator moved the group away from that one, no other does.
 fn way_back(seat: &Seat) -> Option<WantedMove> {
     let (after, rank) = (seat.preference.preempt_after?, |name: &NodeName| seat.preference.rank(name));
     let (best, is_moved_off) = seat.others.iter().min_by_key(|(name, _)| rank(name))?;
@@ -144,8 +141,9 @@ fn way_back(seat: &Seat) -> Option<WantedMove> {
     })
 }
 
-/// One group goes from the director with the most to the one with the fewest of those that could take it, if that one has at least two fewer. Groups that go
-/// back by themselves count, and stay. So does a group that an administrator has moved, and the director that he has moved it away from takes none.
+/// Moves one group from the director with the most to the eligible one with the fewest, if they
+/// differ by at least two. Groups with `preempt` count but stay. So does a group that an
+/// administrator moved, and the director it was moved from takes none.
 fn evens_out(seats: &[Seat], rebalance: Rebalance) -> Option<WantedMove> {
     let after = rebalance.after?;
     let mut holds = BTreeMap::<&NodeName, usize>::new();
@@ -171,12 +169,12 @@ fn evens_out(seats: &[Seat], rebalance: Rebalance) -> Option<WantedMove> {
     })
 }
 
-/// The moves that a director waits for, each since when.
+/// The pending moves, each with the time since which it has been wanted.
 #[derive(Clone, Debug, Default)]
 pub struct AwaitedMoves(BTreeMap<VipName, (WantedMove, BootInstant)>);
 
 impl AwaitedMoves {
-    /// Takes in what is wanted at `now`. Returns a move that is due, if there is one; it has to be wanted as long again before it is returned again.
+    /// Updates the wanted moves, and returns one that is due. Its delay then starts again.
     pub fn step(&mut self, wanted: Vec<WantedMove>, now: BootInstant) -> Option<Move> {
         let since = |wish: &WantedMove| {
             let before = self.0.get(&wish.what.group);
@@ -196,13 +194,13 @@ impl AwaitedMoves {
         due
     }
 
-    /// When [`AwaitedMoves::step`] is due though nothing has changed.
+    /// The time at which [`AwaitedMoves::step`] must run even if nothing changes.
     pub fn deadline(&self) -> Option<BootInstant> {
         self.0.values().map(|(wish, since)| *since + wish.after).min()
     }
 }
 
-/// Why a group is not on a director that it prefers to its holder, in one line; `None` where it is.
+/// The note for a group that is not on its most preferred director.
 pub(super) fn note(sources: &StatusInput<'_>, vip: &VipStatus) -> Option<Note> {
     let preference = &sources.state.rules.vips.get(&vip.name)?.preference;
     let holder = vip.holder.as_ref().filter(|_| vip.mode == VipMode::Lease)?;
@@ -212,30 +210,30 @@ pub(super) fn note(sources: &StatusInput<'_>, vip: &VipStatus) -> Option<Note> {
         let is_next = in_the_way.is_none();
         better.push(format!("{name} ({})", in_the_way.unwrap_or_else(|| what_it_waits_for(sources, vip, preference, name))));
         if is_next {
-            // Those after it do not get the group while it could have it.
+            // Less preferred directors do not get the group while this one could.
             break;
         }
     }
     (!better.is_empty()).then(|| Note::VipNotOnPreferred { group: vip.name.clone(), holder: holder.clone(), preferred: better })
 }
 
-/// Why a preferred director could not take the group now; `None`: it could.
+/// The reason why a preferred director cannot take the group now, if any.
 fn in_the_way(sources: &StatusInput<'_>, vip: &VipStatus, name: &NodeName) -> Option<String> {
     if !sources.state.is_director(name) {
-        return Some("no director of this cluster".to_owned());
+        return Some("not a director of this cluster".to_owned());
     }
     let could = vip.could_hold.iter().flatten().any(|could| could == name);
     (!could || vip.less_fit.iter().any(|less| less.node == *name)).then(|| hindrance(sources, vip, name))
 }
 
-/// Why a preferred director that could take the group does not have it.
+/// The reason why a preferred director that could take the group does not have it.
 fn what_it_waits_for(sources: &StatusInput<'_>, vip: &VipStatus, preference: &Preference, name: &NodeName) -> String {
     let is_moved_off = sources.view.nodes.get(name).is_some_and(|node| node.moved_off.contains(&vip.name));
     let by_hand = format!("`lvs-agent switchover {} --to {name}`", vip.name);
     match preference.preempt_after {
-        Some(_) if is_moved_off => format!("an administrator has moved it away from there: {by_hand} moves it back"),
-        Some(delay) => format!("gets it back once it has been able to hold it for {}", DurationText(delay)),
-        None => format!("could take it: {by_hand}"),
+        Some(_) if is_moved_off => format!("an administrator moved it away: {by_hand} moves it back"),
+        Some(delay) => format!("takes it back after being ready for {}", DurationText(delay)),
+        None => format!("ready: {by_hand}"),
     }
 }
 

@@ -1,4 +1,4 @@
-//! What a status says of keys and CAs, and of their rotation. Pure.
+//! The status of gossip keys, CAs and their rotation.
 
 use super::StatusInput;
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
     rules::{Security, rotation::RotationStage},
 };
 
-/// Names of nodes that hold a rotation up, as many as stay readable.
+/// Maximum nodes named as blocking a rotation.
 const AWAITED_SHOWN: usize = 8;
 
 /// The stage of a rotation, and the nodes that it waits for.

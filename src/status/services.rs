@@ -1,4 +1,4 @@
-//! Services and their servers: all of them, or those of a large cluster that a person should see.
+//! Builds the status of services and their servers. Large clusters list only services of interest.
 
 use super::{StatusInput, conditions::PoolProblems};
 use crate::{
@@ -15,10 +15,10 @@ use crate::{
 };
 use std::{borrow::Cow, cell::LazyCell, collections::BTreeSet, time::Duration};
 
-/// Most servers that one answer lists, unless a single service has more: some ten MB of JSON.
+/// Maximum servers per response, unless a single service has more: about 10 MB of JSON.
 pub(super) const LISTED_SERVERS: usize = 10_000;
 
-/// The services of one answer.
+/// The services of one response.
 pub(super) struct Listed {
     pub(super) services: Vec<ServiceStatus>,
     pub(super) counts: PoolCounts,
@@ -26,7 +26,7 @@ pub(super) struct Listed {
     pub(super) pools: PoolProblems,
 }
 
-/// What the servers' status is made from, worked out once for all of them.
+/// The voting data, computed once for all servers.
 struct Votes<'a> {
     heard: ObserverReports<'a>,
     witnesses: Witnesses,
@@ -34,7 +34,8 @@ struct Votes<'a> {
     weights: ToldWeights,
 }
 
-/// The service that is asked for; else all where they are few enough, and otherwise those of which a server is out, as far as there is room.
+/// Lists the requested service; otherwise all services if they fit; otherwise as many as fit of
+/// those with a server out of rotation.
 pub(super) fn list(sources: &StatusInput<'_>, most_servers: usize) -> Listed {
     let state = sources.state;
     let heard = sources.view.observer_reports();
@@ -51,7 +52,7 @@ pub(super) fn list(sources: &StatusInput<'_>, most_servers: usize) -> Listed {
     let mut counts = PoolCounts { services: state.rules.services.len(), servers, servers_in: 0 };
     let (mut services, mut pools, mut room) = (Vec::new(), PoolProblems::default(), most_servers);
     for (name, service) in &state.rules.services {
-        // A node that does not forward, or has not got to it yet, has decided nothing itself.
+        // A node that does not forward, or has not reconciled yet, has no decisions of its own.
         let own = sources.report.decisions.of(name);
         let has_decided = own.iter().map(|decision| &decision.target.server).eq(service.servers.keys());
         let decisions = if has_decided { Cow::Borrowed(own) } else { Cow::Owned(directors.of(service)) };
@@ -78,7 +79,7 @@ pub(super) fn list(sources: &StatusInput<'_>, most_servers: usize) -> Listed {
     Listed { services, counts, pools }
 }
 
-/// What is known of one server without a look at votes.
+/// The state of one server, without its votes.
 struct Standing<'a> {
     server: &'a RealServer,
     committed: Option<&'a (Verdict, Shared<VerdictReason>)>,
@@ -171,7 +172,8 @@ fn server_status(sources: &StatusInput<'_>, votes: &Votes<'_>, service: &Service
     }
 }
 
-/// Of servers that are up a large cluster's gossip says no more than that. How long they have been, and how they answer, this node knows of what it finds itself.
+/// In a large cluster, gossip says only that a server is up. Fills in uptime and response details
+/// for this node's own vote.
 fn spell_out<'a>(ballots: &mut [Ballot<'a>], me: &NodeName, own: Option<&'a Observation>) {
     let mine = ballots.iter_mut().filter(|ballot| ballot.observer == *me && !ballot.is_own);
     for said in mine.filter_map(|ballot| ballot.observation.as_mut()).filter(|said| said.since_unix_ms == 0) {
@@ -190,7 +192,7 @@ fn seen(seen: verdict::Finding) -> ObservationStatus {
     }
 }
 
-/// `None`: it was not told since when.
+/// Returns `None` if the start time was not reported.
 fn age_ms(since_unix_ms: u64, unix_now: Duration) -> Option<u64> {
     (since_unix_ms > 0).then(|| unix_ms(unix_now).saturating_sub(since_unix_ms))
 }

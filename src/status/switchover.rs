@@ -1,4 +1,4 @@
-//! Whether VIP groups can go from their holder to another director, and to which. Pure.
+//! Decides whether VIP groups can move from their holder, and to which director.
 
 use super::{StatusInput, unheld::of_director, vip_status};
 use crate::{
@@ -10,22 +10,19 @@ use crate::{
 };
 use std::{cmp::Reverse, collections::BTreeMap};
 
-/// A VIP group that an administrator has go from its holder.
+/// A move that an administrator has requested.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MoveByHand {
-    /// Which group.
     pub group: VipName,
-    /// Its holder.
     pub from: NodeName,
-    /// Who is to hold it: the holder itself where it is there already. `None`: a VRRP router that is no member, if one follows.
+    /// The target; equal to `from` if the group is already there. `None` means a non-member VRRP
+    /// router.
     pub to: Option<NodeName>,
 }
 
-/// Where an administrator's groups go: `group`, or all that this node holds. `to`: the director that he wants. `force`: by VRRP a holder gives way though no
-/// other director would follow.
-///
-/// # Errors
-/// Why one of them cannot be moved.
+/// Plans the switchover of `group`, or of all groups on this node, optionally to the director `to`.
+/// With `force`, a VRRP MASTER yields even if no other director would take over. Fails if any group
+/// cannot move.
 pub fn moves(
     sources: &StatusInput<'_>,
     group: Option<&VipName>,
@@ -35,9 +32,9 @@ pub fn moves(
     let StatusInput { me, state, .. } = sources;
     if let Some(to) = to {
         let record = state.nodes.get(to);
-        let record = record.ok_or_else(|| invalid(format!("no node is called {to}: `lvs-agent node list` has their names")))?;
+        let record = record.ok_or_else(|| invalid(format!("no node is named {to}: see `lvs-agent node list`")))?;
         if !record.roles.has(Role::Director) {
-            return Err(invalid(format!("{to} is no director, and only directors hold VIPs: it is a {}", record.roles)));
+            return Err(invalid(format!("{to} is not a director, so it cannot hold VIPs: it is a {}", record.roles)));
         }
     }
     let vips = vips(sources);
@@ -48,20 +45,18 @@ pub fn moves(
     if meant.is_empty() {
         let held = vips.iter().filter_map(|vip| Some(format!("{} is on {}", vip.name, vip.holder.as_ref()?)));
         let held = held.collect::<Vec<_>>().join(", ");
-        return Err(invalid(format!("{me} holds no VIP group: name the one that is to be moved ({held})")));
+        return Err(invalid(format!("no VIP group is active on {me}: name the group to move ({held})")));
     }
     destinations(sources, &vips, &meant, to, if force { Choice::WithStrangers } else { Choice::Members })
 }
 
-/// Where the groups go of a director that is to hold none: those by lease, and by `force` those that only a VRRP router could take that is no member.
-///
-/// # Errors
-/// Why one of them cannot go.
+/// Plans the evacuation of a director: its groups by lease and, with `force`, VRRP groups that only
+/// a non-member could take. Fails if any group cannot move.
 pub fn moves_off(sources: &StatusInput<'_>, director: &NodeName, force: bool) -> Result<Vec<MoveByHand>, AdminError> {
     let vips = vips(sources);
     let (by_vrrp, by_lease): (Vec<&VipStatus>, Vec<&VipStatus>) =
         vips.iter().filter(|vip| vip.holder.as_ref() == Some(director)).partition(|vip| vip.mode == VipMode::Vrrp);
-    // A master that is to take no part any more resigns, and the other directors see to the rest.
+    // A MASTER in maintenance resigns by itself, and the other directors take over.
     let unfollowed: Vec<&VipStatus> =
         by_vrrp.into_iter().filter(|vip| vip.could_hold.as_ref().is_none_or(Vec::is_empty)).collect();
     if let Some(vip) = unfollowed.first().filter(|_| !force) {
@@ -73,21 +68,21 @@ pub fn moves_off(sources: &StatusInput<'_>, director: &NodeName, force: bool) ->
     Ok(moves)
 }
 
-/// Where a group would go if it had to leave its holder now. `None`: nobody holds it that could hand it over, or no other director could take it.
+/// The move that a group would make if it had to leave its holder now, if any is possible.
 pub fn successor(sources: &StatusInput<'_>, group: &VipName) -> Option<MoveByHand> {
     let vips = vips(sources);
     let vip = vips.iter().find(|vip| vip.name == *group)?;
     destinations(sources, &vips, &[vip], None, Choice::Others).ok()?.pop()
 }
 
-/// Who may hold a group afterwards.
+/// The acceptable holders after a move.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Choice {
-    /// A director, the present holder among them.
+    /// Any director that is at least as fit as the holder.
     Members,
-    /// By VRRP a router that is no member, too.
+    /// The same, or a non-member VRRP router.
     WithStrangers,
-    /// Another director, though it is less fit.
+    /// Any other director, even a degraded one.
     Others,
 }
 
@@ -95,7 +90,7 @@ fn vips(sources: &StatusInput<'_>) -> Vec<VipStatus> {
     sources.state.rules.vips.values().map(|group| vip_status(sources, group)).collect()
 }
 
-/// Several groups spread over the directors.
+/// Chooses a target for each group, spreading the groups over the directors.
 fn destinations(
     sources: &StatusInput<'_>,
     vips: &[VipStatus],
@@ -120,23 +115,23 @@ fn destinations(
     Ok(moves)
 }
 
-/// The holder of a group that can be moved.
+/// Returns the holder, if the group can be moved.
 fn movable(vip: &VipStatus) -> Result<&NodeName, AdminError> {
     let name = &vip.name;
     match (&vip.holder, vip.mode) {
         (None, VipMode::Lease | VipMode::Fallback | VipMode::Vrrp) => Err(AdminError::Refused(format!(
-            "no node holds VIP group {name}: {}",
-            vip.why_unheld.as_deref().unwrap_or("another VRRP router does, which is no member of the cluster")
+            "VIP group {name} has no active director: {}",
+            vip.why_unheld.as_deref().unwrap_or("a VRRP router outside the cluster is MASTER")
         ))),
         (Some(holder), VipMode::Fallback) => Err(AdminError::NoQuorum(format!(
-            "no majority of the voters answers {holder}, which holds VIP group {name} by fallback: bring a majority back first"
+            "VIP group {name} is active on {holder} in fallback mode (without quorum): restore a majority of the voters first"
         ))),
         (Some(holder), VipMode::Lease | VipMode::Vrrp) => Ok(holder),
     }
 }
 
-/// Who follows by VRRP, where an administrator can only have the MASTER give way; `None`: a router that is no member, if there is one. A BACKUP is silent, so
-/// that nobody here knows.
+/// The director that takes over under VRRP, where a switchover can only make the MASTER yield.
+/// `None` means a non-member router; BACKUPs are silent, so there may be none.
 fn next_master(
     sources: &StatusInput<'_>,
     vip: &VipStatus,
@@ -145,7 +140,7 @@ fn next_master(
     choice: Choice,
 ) -> Result<Option<NodeName>, AdminError> {
     let routers = vip.vrrp.iter().flat_map(|vrrp| &vrrp.routers).filter(|router| router.node != *from);
-    // Between equal ones their addresses decide: perhaps for the one that is wanted.
+    // Addresses break ties, so the requested director may win one.
     let next = routers.max_by_key(|router| (router.priority, Some(&router.node) == wanted));
     let Some(VrrpRouterStatus { node, priority, .. }) = next else {
         return if choice == Choice::WithStrangers && wanted.is_none() {
@@ -157,14 +152,15 @@ fn next_master(
     };
     match wanted.filter(|wanted| *wanted != node) {
         Some(wanted) => Err(AdminError::Refused(format!(
-            "{wanted} does not follow {from} for VIP group {}, which is held by VRRP: {node} does, with priority {priority}; see `priorities` in the cluster file",
+            "{wanted} would not take over VRRP group {} from {from}: {node} would, with priority {priority}; see `priorities` in the cluster file",
             vip.name
         ))),
         None => Ok(Some(node.clone())),
     }
 }
 
-/// A director that is less fit than another one would hand the group over again.
+/// Checks the requested target. One that is less fit than another director would hand the group
+/// over again.
 fn wanted(sources: &StatusInput<'_>, vip: &VipStatus, from: &NodeName, to: &NodeName) -> Result<NodeName, AdminError> {
     let name = &vip.name;
     let could = vip.could_hold.as_deref().unwrap_or_default();
@@ -177,14 +173,15 @@ fn wanted(sources: &StatusInput<'_>, vip: &VipStatus, from: &NodeName, to: &Node
     let suspicion = sources.view.nodes.get(to).and_then(|node| node.vip_probes.suspicions.get(name));
     match fitter.filter(|_| suspicion.is_none_or(|suspicion| fitness(sources, vip, to) < suspicion.fitness())) {
         Some(fitter) => Err(AdminError::Refused(format!(
-            "{to} is less fit to hold VIP group {name} than {fitter}, and would hand it over again: {}",
+            "{to} has a lower fitness for VIP group {name} than {fitter}, and would hand it over again: {}",
             hindrance(sources, vip, to)
         ))),
         None => Ok(to.clone()),
     }
 }
 
-/// The fittest of the other directors; among equals that which the group prefers, then that with the fewest groups.
+/// The fittest other director. Ties go to the preferred one, then to the one with the fewest
+/// groups.
 fn best(
     sources: &StatusInput<'_>,
     vip: &VipStatus,
@@ -205,7 +202,7 @@ fn fitness(sources: &StatusInput<'_>, vip: &VipStatus, director: &NodeName) -> F
     node.and_then(|node| node.less_fit.get(&vip.name)).map_or(Fitness::WELL, |less| less.fitness)
 }
 
-/// What speaks against a director.
+/// The reason why a director is degraded or cannot take the group.
 pub(super) fn hindrance(sources: &StatusInput<'_>, vip: &VipStatus, director: &NodeName) -> String {
     let less_fit = vip.less_fit.iter().find(|less| less.node == *director);
     let is_free = vip.could_hold.iter().flatten().any(|could| could == director);
@@ -220,7 +217,7 @@ fn nobody_else(sources: &StatusInput<'_>, vip: &VipStatus, holder: &NodeName) ->
     let each: Vec<String> = directors.map(|node| format!("{}: {}", node.name, hindrance(sources, vip, &node.name))).collect();
     let each = if each.is_empty() { format!("{holder} is the only director") } else { each.join("; ") };
     let strangers = match vip.mode {
-        VipMode::Vrrp => "; whether a VRRP router that is no member would take it is not known",
+        VipMode::Vrrp => "; it is unknown whether a VRRP router outside the cluster would take over",
         VipMode::Lease | VipMode::Fallback => "",
     };
     format!("no other director can take VIP group {} from {holder} now: {each}{strangers}", vip.name)
@@ -228,8 +225,8 @@ fn nobody_else(sources: &StatusInput<'_>, vip: &VipStatus, holder: &NodeName) ->
 
 fn unknown(group: &VipName, vips: &[VipStatus]) -> AdminError {
     let names: Vec<&str> = vips.iter().map(|vip| vip.name.as_str()).collect();
-    let names = if names.is_empty() { "the rules have none".to_owned() } else { format!("there are {}", names.join(", ")) };
-    invalid(format!("no VIP group is called {group}: {names}"))
+    let names = if names.is_empty() { "none are configured".to_owned() } else { format!("known groups: {}", names.join(", ")) };
+    invalid(format!("no VIP group is named {group}: {names}"))
 }
 
 fn invalid(why: String) -> AdminError {

@@ -1,4 +1,4 @@
-//! What a status says of VIPs, servers and votes, and which problems it names.
+//! Tests of the status of VIPs, servers and votes, and of the problems reported.
 
 use super::{
     conditions::{StartTimes, node::LocalProblem},
@@ -28,7 +28,7 @@ mod withdrawn;
 
 const NOW_MS: u64 = 10_000;
 
-/// All that a status is made of: at first a cluster in which all is well. d1 holds the VIP, r1 and r2 are up.
+/// The inputs of a status. Starts as a healthy cluster: d1 holds the VIP, r1 and r2 are up.
 struct World {
     state: ClusterState,
     view: ClusterView,
@@ -81,7 +81,7 @@ impl World {
         self.node(node).in_place.insert(name("front"), word);
     }
 
-    /// What `node` says of `http/r1`.
+    /// Sets the check result of `node` for `http/r1`.
     fn says(&mut self, node: &str, seen: Sight, since_unix_ms: u64) {
         let service = &self.state.rules.services[&name("http")];
         let check = service.check.as_ref().unwrap();
@@ -161,7 +161,7 @@ fn names(names: &[&str]) -> Vec<NodeName> {
 }
 
 #[test]
-fn a_cluster_that_is_well_has_no_problem() {
+fn healthy_cluster_has_no_problems() {
     let status = World::well().status();
     assert_eq!(status.problems, [""; 0]);
     let cluster = status.cluster.unwrap();
@@ -173,15 +173,15 @@ fn a_cluster_that_is_well_has_no_problem() {
 }
 
 #[test]
-fn the_holder_is_told_with_its_epoch_and_for_how_long() {
+fn holder_is_shown_with_epoch_and_duration() {
     let vip = World::well().vip();
     assert_eq!((vip.holder, vip.holders), (Some(name("d1")), names(&["d1"])));
     assert_eq!((vip.epoch, vip.held_ms), (Some(1), Some(6_000)));
 }
 
 #[test]
-fn the_newest_claim_is_the_holders_and_two_claims_are_a_problem() {
-    // An epoch counts before a clock: clocks of two nodes may differ.
+fn newest_claim_wins_and_two_are_a_problem() {
+    // The epoch outranks the timestamp, since clocks may differ.
     for (epoch, since) in [(2, 5_000), (2, 3_000), (1, 4_001)] {
         let mut world = World::well();
         world.holds("d2", epoch, since);
@@ -190,41 +190,41 @@ fn the_newest_claim_is_the_holders_and_two_claims_are_a_problem() {
         assert_eq!((vip.epoch, vip.held_ms), (Some(epoch), Some(NOW_MS - since)));
         assert_eq!(
             world.problems(),
-            ["VIP group front is claimed by more than one node: d2, d1: check that these directors can reach each other"]
+            ["VIP group front is active on more than one node: d2, d1: check that these directors can reach each other"]
         );
     }
 }
 
 #[test]
-fn a_holder_whose_clock_is_ahead_has_held_for_no_time() {
+fn holder_clock_ahead_gives_zero_duration() {
     let mut world = World::well();
     world.holds("d1", 1, NOW_MS + 1);
     assert_eq!(world.vip().held_ms, Some(0));
 }
 
 #[test]
-fn a_dead_nodes_claim_is_not_counted() {
+fn unreachable_nodes_claim_is_ignored() {
     let mut world = World::well();
     world.holds("d2", 9, 9_000);
     world.node("d2").live = false;
     assert_eq!((world.vip().holder, world.vip().holders), (Some(name("d1")), names(&["d1"])));
-    assert_eq!(world.problems(), ["node d2 is not heard: check the machine, its agent and the network"]);
+    assert_eq!(world.problems(), ["node d2 is unreachable: check the machine, its agent and the network"]);
     world.node("d1").live = false;
     let vip = world.vip();
     assert_eq!((vip.holder, vip.holders, vip.epoch, vip.held_ms), (None, names(&[]), None, None));
-    let unheld = "no node holds VIP group front: no majority of the voters is heard (d1, d2 not); d1: not heard; d2: not heard: see `lvs-agent explain front`";
+    let unheld = "VIP group front has no active director: no quorum (d1, d2 unreachable); d1: unreachable; d2: unreachable: see `lvs-agent explain front`";
     assert_eq!(
         world.problems(),
         [
-            "node d1 is not heard: check the machine, its agent and the network",
-            "node d2 is not heard: check the machine, its agent and the network",
+            "node d1 is unreachable: check the machine, its agent and the network",
+            "node d2 is unreachable: check the machine, its agent and the network",
             unheld
         ]
     );
 }
 
 #[test]
-fn the_claim_of_a_node_that_is_no_member_is_not_counted() {
+fn non_members_claim_is_ignored() {
     let mut world = World::well();
     world.holds("stranger", 9, 9_000);
     world.node("stranger").live = true;
@@ -233,49 +233,49 @@ fn the_claim_of_a_node_that_is_no_member_is_not_counted() {
 }
 
 #[test]
-fn a_vip_that_was_given_back_has_no_holder() {
+fn released_vip_has_no_holder() {
     let mut world = World::well();
     world.node("d1").holding.insert(name("front"), Holding::NotHeld);
     assert_eq!(world.vip().holder, None);
-    let why = "d1: asks the voters for it; d2: has not said anything about it yet";
+    let why = "d1: requesting the lease; d2: no report yet";
     assert_eq!(world.vip().why_unheld.as_deref(), Some(why));
-    assert_eq!(world.problems(), [format!("no node holds VIP group front: {why}: see `lvs-agent explain front`")]);
+    assert_eq!(world.problems(), [format!("VIP group front has no active director: {why}: see `lvs-agent explain front`")]);
 }
 
 #[test]
-fn a_member_that_says_more_than_there_is_room_for_is_a_problem() {
+fn oversized_gossip_is_a_problem() {
     let mut world = World::well();
     world.node("d2").is_overgrown = true;
     let [problem] = &world.problems()[..] else { panic!("{:?}", world.problems()) };
-    assert!(problem.starts_with("node d2 finds more than other nodes have room to hear"), "{problem}");
+    assert!(problem.starts_with("node d2 gossips more health results than other nodes can accept"), "{problem}");
 }
 
 #[test]
-fn a_member_that_was_never_heard_is_a_problem() {
+fn member_never_seen_is_unreachable() {
     let mut world = World::well();
     world.state.apply(&joined("w1", 31, Role::Witness)).unwrap();
     let status = world.status();
     let node = status.nodes.iter().find(|node| node.name.as_str() == "w1").unwrap();
     assert_eq!((node.reachable, node.version.as_deref(), node.revision), (false, None, 0));
-    assert_eq!(status.problems, ["node w1 is not heard: check the machine, its agent and the network"]);
+    assert_eq!(status.problems, ["node w1 is unreachable: check the machine, its agent and the network"]);
 }
 
 #[test]
-fn real_servers_without_the_vip_are_told_with_what_is_in_the_way() {
+fn missing_vip_on_real_server_shows_the_cause() {
     let mut world = World::well();
     world.places("r2", Err("arp_ignore is read-only".to_owned()));
     let missing = |why: &str| vec![MissingVip { node: name("r2"), why: why.to_owned() }];
     assert_eq!((world.vip().in_place, world.vip().missing), (names(&["r1"]), missing("arp_ignore is read-only")));
     assert_eq!(
         world.problems(),
-        ["VIP group front is not in place on r2: arp_ignore is read-only: run `lvs-agent verify --node r2`"]
+        ["VIP group front is not configured on real server r2: arp_ignore is read-only: run `lvs-agent verify --node r2`"]
     );
     world.node("r2").in_place.clear();
-    assert_eq!(world.vip().missing, missing("its agent has not said anything about it yet"));
+    assert_eq!(world.vip().missing, missing("not yet reported by its agent"));
 }
 
 #[test]
-fn only_agents_of_the_groups_servers_are_expected_to_have_the_vip() {
+fn only_the_groups_agents_need_the_vip() {
     let mut world = World::well();
     world.node("r2").in_place.clear();
     server_of(&mut world.state.rules, "r2").agentless = true;
@@ -289,7 +289,7 @@ fn only_agents_of_the_groups_servers_are_expected_to_have_the_vip() {
 }
 
 #[test]
-fn the_loss_of_the_quorum_is_told_with_what_goes_on() {
+fn quorum_loss_is_a_problem() {
     let mut world = World::well();
     (world.raft.quorum, world.raft.leader) = (false, None);
     let status = world.status();
@@ -298,13 +298,13 @@ fn the_loss_of_the_quorum_is_told_with_what_goes_on() {
     assert_eq!(
         status.problems,
         [
-            "no quorum: rules and verdicts are frozen, forwarding goes on: bring back a majority of the voters, or run `lvs-agent recover` on a director if they are gone for good"
+            "no quorum: configuration and health states are frozen, but forwarding continues: restore a majority of the voters, or run `lvs-agent recover` on a director if they are permanently lost"
         ]
     );
 }
 
 #[test]
-fn what_reconciling_stumbles_over_is_a_problem() {
+fn reconcile_error_is_a_problem() {
     let mut world = World::well();
     world.report.error = Some("ip_vs is not loaded".to_owned());
     let found = |world: &World| {
@@ -316,7 +316,7 @@ fn what_reconciling_stumbles_over_is_a_problem() {
 }
 
 #[test]
-fn what_the_guard_sees_besides_is_a_note_and_no_problem() {
+fn informational_guard_condition_is_a_note() {
     let mut world = World::well();
     let before = world.status().notes;
     let note = crate::guard::GuardProblem::VrrpOtherId { interface: "eth0".to_owned(), vrid: 53, router: [10, 0, 0, 10].into() };
@@ -326,36 +326,36 @@ fn what_the_guard_sees_besides_is_a_note_and_no_problem() {
 }
 
 #[test]
-fn a_cluster_without_a_director_says_so() {
+fn missing_director_is_a_problem() {
     let mut world = World::well();
-    // No entry of the log makes it so any more.
+    // No current log entry can produce this state.
     world.state.nodes.retain(|_, node| !node.roles.has(Role::Director));
     assert_eq!(
         world.problems(),
         [
-            "no node has the role director: let a director join, or see `lvs-agent node rename-roles --help`",
-            "no node holds VIP group front: no node has the role director: see `lvs-agent explain front`"
+            "no node has the director role: join a director, or see `lvs-agent node set-roles --help`",
+            "VIP group front has no active director: no node has the director role: see `lvs-agent explain front`"
         ]
     );
 }
 
 #[test]
-fn a_node_that_nobody_trusts_is_told_the_one_command() {
+fn untrusted_node_is_told_how_to_rejoin() {
     let mut world = World::well();
     world.raft.untrusted = Some("192.0.2.1:7400: no tls connection".to_owned());
     let [problem] = &world.problems()[..] else { panic!("{:?}", world.problems()) };
-    assert!(problem.contains("`lvs-agent join SEED --token T` here: it keeps its data"), "{problem}");
+    assert!(problem.contains("`lvs-agent join SEED --token T` here, which keeps its data"), "{problem}");
     assert!(problem.contains("`lvs-agent leave --force`"), "{problem}");
     world.raft.refused = Some("n1 was removed".to_owned());
     assert_eq!(
         world.problems(),
         ["n1 was removed: `lvs-agent node list` on a director shows the members"],
-        "who is told that it was removed needs no guess"
+        "a known removal replaces the guess"
     );
 }
 
 #[test]
-fn a_rotation_says_whom_it_waits_for() {
+fn rotation_names_the_nodes_it_waits_for() {
     let mut world = World::well();
     let rotating = |world: &World| world.status().cluster.unwrap().security.rotating;
     assert_eq!(rotating(&world), None);
@@ -368,11 +368,11 @@ fn a_rotation_says_whom_it_waits_for() {
     assert_eq!(rotating(&world).unwrap(), "gossip key k2 is being distributed, waiting for d2, r2");
     has_new_key(&mut world, "d2");
     world.node("r2").live = false;
-    assert_eq!(rotating(&world).unwrap(), "gossip key k2 is being distributed", "who is not heard is not waited for");
+    assert_eq!(rotating(&world).unwrap(), "gossip key k2 is being distributed", "unreachable nodes are not waited for");
 }
 
 #[test]
-fn what_the_keeper_could_not_do_and_keys_that_nobody_has_are_problems() {
+fn renewal_errors_and_lost_ca_keys_are_problems() {
     let mut world = World::well();
     world.posted = vec![Condition::local(&LocalProblem::RenewalFailed("no new certificate".to_owned()), &name("d1"), 0)];
     let (issuing, next) = (Fingerprint([1; 32]), Fingerprint([2; 32]));
@@ -380,7 +380,7 @@ fn what_the_keeper_could_not_do_and_keys_that_nobody_has_are_problems() {
     assert_eq!(
         world.problems(),
         ["no new certificate: the agent retries; see `journalctl -u lvs-agent`"],
-        "nobody has said yet what it has"
+        "no node has reported its keys yet"
     );
     let says = |world: &mut World, signs: &[Fingerprint]| {
         let holds = &mut world.node("d1").facts.as_mut().unwrap().holds;
@@ -392,7 +392,7 @@ fn what_the_keeper_could_not_do_and_keys_that_nobody_has_are_problems() {
     says(&mut world, &[]);
     assert!(world.problems()[0].contains("run `lvs-agent ca rotate` on a director while certificates are valid"));
     world.state.security.authorities.upcoming = Some(next);
-    assert!(world.problems()[1].contains("which was to be the next: run `lvs-agent ca rotate`"));
+    assert!(world.problems()[1].contains("the key of the upcoming CA"));
     says(&mut world, &[next]);
-    assert_eq!(world.problems().len(), 1, "the rotation mends it");
+    assert_eq!(world.problems().len(), 1, "the rotation fixes it");
 }

@@ -1,4 +1,4 @@
-//! How far an upgrade has come, and which nodes block its finish. Pure.
+//! The progress of an upgrade, and the nodes that block finishing it.
 
 use super::conditions::note::Note;
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
     rules::ClusterState,
 };
 
-/// Every member counts, since members without a vote apply the log too.
+/// Every member counts, since non-voters apply the log too.
 pub fn status(state: &ClusterState, view: &ClusterView) -> UpgradeStatus {
     let target = Level::MAX.max(state.level);
     let node = |name: &NodeName| {
@@ -37,7 +37,7 @@ fn obstacle(name: &NodeName, heard: Option<&NodeView>, target: Level) -> Option<
     }
 }
 
-/// A reminder once nothing blocks the finish.
+/// A reminder, once nothing blocks finishing the upgrade.
 pub(super) fn note(state: &ClusterState, view: &ClusterView) -> Option<Note> {
     let is_ready = || status(state, view).nodes.iter().all(|node| node.blocks.is_none());
     (state.level < Level::MAX && !state.nodes.is_empty() && is_ready()).then_some(Note::UpgradeUnfinished(Level::MAX))

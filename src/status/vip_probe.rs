@@ -1,4 +1,4 @@
-//! The conditions of VIP probes, and each service's result, from the gossip view. Pure.
+//! Derives the conditions and per-service results of VIP probes from the gossip view.
 
 use super::StatusInput;
 use crate::{
@@ -16,7 +16,7 @@ use std::fmt;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum VipProbeProblem {
-    /// A probe fails. Without a doubt, so do clients.
+    /// A probe fails. If `doubt` is `None`, clients fail too.
     Fails {
         service: ServiceName,
         holder: NodeName,
@@ -91,13 +91,13 @@ impl Problem for VipProbeProblem {
                 "repair the servers, and give the service a check of this port".to_owned()
             }
             Self::Fails { doubt: None, holder, .. } => {
-                format!("run `lvs-agent verify`, and look at the firewall and routes of {holder} and of the servers")
+                format!("run `lvs-agent verify`, and check the firewall and routes of {holder} and of the servers")
             }
             Self::Fails { doubt: Some(Doubt::Disputed), prober, .. } => {
-                format!("look at the firewall and routes between {prober} and the VIP")
+                format!("check the firewall and routes between {prober} and the VIP")
             }
             Self::Fails { doubt: Some(Doubt::ClientsServed), failure, .. } => {
-                format!("admit {} as a client, or set `vip_probe = false` for the service", failure.source)
+                format!("allow {} as a client, or set `vip_probe = false` for the service", failure.source)
             }
             Self::Fails { doubt: Some(Doubt::NeverPassed), .. } => {
                 "run `lvs-agent verify`; if clients are served, set `vip_probe = false` for the service".to_owned()

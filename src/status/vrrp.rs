@@ -1,4 +1,4 @@
-//! What is said of a VIP group whose holder is found by VRRP. Pure.
+//! The status of a VIP group that uses VRRP.
 
 use super::StatusInput;
 use crate::{
@@ -7,7 +7,7 @@ use crate::{
 };
 use std::net::IpAddr;
 
-/// How the members that are heard stand; `None`: the group is held by lease.
+/// The VRRP states of the reachable members; `None` if the group uses a lease.
 pub(super) fn status(sources: &StatusInput<'_>, group: &VipGroup) -> Option<VrrpStatus> {
     let instance = group.vrrp.as_ref()?;
     let heard = sources.view.nodes.iter().filter(|(name, node)| node.live && sources.state.nodes.contains_key(*name));

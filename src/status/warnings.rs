@@ -1,4 +1,7 @@
-//! Warnings about a rule set: things that it names and the cluster does not have, as far as this node knows. Pure.
+//! Warns about parts of a configuration that do not match the cluster, as far as this node knows.
+//!
+//! Nothing is reported about nodes whose state is unknown. The agent evaluates `--strict` together
+//! with the change, since the cluster may change between a client's `plan` and `apply`.
 
 use crate::{
     config::closest,
@@ -18,10 +21,11 @@ use std::{
 mod kernel_limits;
 pub mod mysql_port;
 
-/// Most services, and most servers of each, whose observers are worked out: that takes a hash for each member.
+/// Maximum services, and servers per service, whose observers are computed. Each costs one hash per
+/// member.
 const LOOKED_AT: usize = 20;
 
-/// Everything that an operator should look at before `rules` are applied: VIP groups first.
+/// Everything that an operator should review before applying `rules`, VIP groups first.
 pub fn warnings(rules: &RuleSet, state: &ClusterState, view: &ClusterView) -> Vec<Warning> {
     let known = WarningInput { state, view, one_interface: rules.is_on_one_interface() };
     let mut found = Vec::new();
@@ -55,7 +59,7 @@ pub fn warnings(rules: &RuleSet, state: &ClusterState, view: &ClusterView) -> Ve
     found
 }
 
-/// The holder of a group, as the nodes that are heard say.
+/// The holder of a group, according to the reachable nodes.
 pub fn holder<'a>(state: &ClusterState, view: &'a ClusterView, group: &VipGroup) -> Option<&'a NodeName> {
     let members = view.nodes.iter().filter(|(name, node)| node.live && state.nodes.contains_key(*name));
     let claims = members.filter_map(|(name, node)| match node.holding.get(&group.name)? {
@@ -63,7 +67,7 @@ pub fn holder<'a>(state: &ClusterState, view: &'a ClusterView, group: &VipGroup)
         Holding::Fallback { since_unix_ms } | Holding::Master { since_unix_ms, .. } => Some((0, *since_unix_ms, name)),
         Holding::Backup { .. } | Holding::NotHeld => None,
     });
-    // The latest claim counts: the new holder's gossip arrives before the former holder's.
+    // The latest claim wins: the new holder's gossip may arrive before the former holder's.
     claims.max().map(|(_, _, name)| name)
 }
 
@@ -127,7 +131,8 @@ impl<'a> WarningInput<'a> {
         (!nodes.is_empty()).then(|| Warning::VipNamesNoDirectors { vip: group.name.clone(), nodes, nobody })
     }
 
-    /// The first director that is heard speaks for all: they are on the same networks.
+    /// Warns of a VIP outside its interface's networks. One reachable director is enough, since all
+    /// are on the same networks.
     fn outside(&self, group: &VipGroup, called: &str, address: IpAddr) -> Option<Warning> {
         let (node, interface, lan) = self.directors().find_map(|name| {
             let heard = self.heard(name)?;
@@ -144,7 +149,8 @@ impl<'a> WarningInput<'a> {
         })
     }
 
-    /// Directors that would tell others of connections by the interface that has their agent's address, and have none.
+    /// Warns of directors that would sync over the interface with their agent's address, but have
+    /// no such interface.
     fn unsynchronised(&self, rules: &RuleSet) -> Option<Warning> {
         rules.ipvs.sync.as_ref().filter(|sync| sync.interface.is_none())?;
         let has_none = |name: &&NodeName| self.network(name).is_some_and(|network| network.off_network);
@@ -152,7 +158,8 @@ impl<'a> WarningInput<'a> {
         (!nodes.is_empty()).then_some(Warning::DirectorsLackSyncInterface { nodes })
     }
 
-    /// Directors need schedulers and persistence engines, and real servers what takes packets out of tunnels.
+    /// Warns of missing kernel modules: schedulers and persistence engines on directors, tunnels on
+    /// real servers.
     fn modules(&self, rules: &RuleSet) -> Vec<Warning> {
         let mut lacking = BTreeMap::<String, (&ServiceName, BTreeSet<&NodeName>)>::new();
         let mut note = |module: String, service, node| {
@@ -184,7 +191,7 @@ impl<'a> WarningInput<'a> {
         lacking.into_iter().map(warning).collect()
     }
 
-    /// A director sets those that its kernel has, and nobody those of a director that does not exist.
+    /// Warns of sysctls that a director's kernel lacks, and of settings for unknown directors.
     fn sysctls(&self, rules: &RuleSet) -> Vec<Warning> {
         let mut lacking = BTreeMap::<String, (Option<String>, Vec<NodeName>)>::new();
         for node in self.directors() {
@@ -204,7 +211,7 @@ impl<'a> WarningInput<'a> {
         lacking.chain(strangers).collect()
     }
 
-    /// A director's packets are as long as its interface takes, with what the tunnel adds. Of each node the first server tells enough.
+    /// Warns of tunnelled servers whose MTU is below a director's. One warning per node is enough.
     fn narrow_tunnels(&self, rules: &RuleSet) -> Vec<Warning> {
         let mtu = |name: &NodeName| self.network(name)?.mtu;
         let Some((directors_mtu, director)) = self.directors().filter_map(|name| Some((mtu(name)?, name))).max() else {
@@ -220,7 +227,8 @@ impl<'a> WarningInput<'a> {
         narrow.collect()
     }
 
-    /// Scripts run only where agent.toml allows it. Of many services and servers the first tell enough.
+    /// Warns of observers whose agent.toml does not allow scripts. Checks only the first services
+    /// and servers.
     fn scripts(&self, rules: &RuleSet) -> Vec<Warning> {
         let lacks =
             |node: &&NodeName| self.heard(node).and_then(|node| node.facts.as_ref()).is_some_and(|facts| facts.lacks_scripts);
@@ -244,13 +252,14 @@ impl<'a> WarningInput<'a> {
         services.take(LOOKED_AT).filter_map(warning).collect()
     }
 
-    /// Probes may have to leave by an interface that not every director has. Files that an observer lacks its votes tell, once it has to ask.
+    /// Warns of directors that lack a check's source interface. Missing files show up in the votes
+    /// instead.
     fn interfaces(&self, rules: &RuleSet) -> Vec<Warning> {
         let known: Vec<(&NodeName, &NodeNetwork)> =
             self.directors().filter_map(|name| Some((name, self.network(name)?))).collect();
         let warning = |service: &Service| {
             let preference = rules.vips.get(&service.vip).map(|group| &group.preference);
-            // The others are witnesses now and then, and not missed.
+            // Other directors observe the service only occasionally, and can be replaced.
             let observes = |name: &NodeName| preference.is_none_or(|preference| preference.allows(name));
             let mut interfaces = service.all_checks().filter_map(|check| check.source.interface.as_ref());
             interfaces.find_map(|interface| {
@@ -263,7 +272,8 @@ impl<'a> WarningInput<'a> {
         rules.services.values().filter_map(|service| warning(service)).take(LOOKED_AT).collect()
     }
 
-    /// Probes come from an address of the server's family, or from one that their check names. A witness that has none is missed where nobody can take its place.
+    /// Warns of observers without a source address for a check: one of the server's family, or the
+    /// one that the check names. A non-director counts only if no other node can replace it.
     fn addresses(&self, rules: &RuleSet) -> Vec<Warning> {
         let wanted: BTreeSet<ProbeAddress> = asked_from(rules).map(|(.., from)| from).collect();
         let without = wanted.into_iter().map(|from| (from, self.without(&from))).filter(|(_, nodes)| !nodes.is_empty());
@@ -292,7 +302,7 @@ impl<'a> WarningInput<'a> {
         lacking.into_iter().filter(|(_, nodes)| !nodes.is_empty()).take(LOOKED_AT).map(warning).collect()
     }
 
-    /// The members that certainly have no such address.
+    /// The members that are known to have no such address.
     fn without(&self, from: &ProbeAddress) -> BTreeSet<NodeName> {
         let lacks = |node: &&NodeRecord| {
             !from.admits(node.addr.ip()) && self.network(&node.name).is_some_and(|network| network.lacks_address(from))
@@ -300,7 +310,8 @@ impl<'a> WarningInput<'a> {
         self.state.nodes.values().filter(lacks).map(|node| node.name.clone()).collect()
     }
 
-    /// A member's address that the cluster knows counts even while it is not heard; others as long as it is.
+    /// Warns of a VIP that is a member's address. Its registered address always counts; others only
+    /// while it is reachable.
     fn host(&self, group: &VipGroup, address: IpAddr) -> Option<Warning> {
         let registered = self.state.node_at(address).map(|node| &node.name);
         let has = |name: &&NodeName| self.network(name).is_some_and(|network| network.addresses.contains(&address));
@@ -309,7 +320,8 @@ impl<'a> WarningInput<'a> {
     }
 }
 
-/// From where each server is asked: an address that its check names, or any of the server's family.
+/// The source of each server's probes: the address that its check names, or any of the server's
+/// family.
 fn asked_from(rules: &RuleSet) -> impl Iterator<Item = (&Service, &RealServer, ProbeAddress)> {
     let services = rules.services.values().map(|service| &**service);
     let servers = services.flat_map(|service| service.servers.values().map(move |server| (service, server)));

@@ -1,4 +1,4 @@
-//! Who answers for a VIP, against who should. Pure.
+//! Compares the hosts that answer for a VIP with its holder.
 
 use super::Finding;
 use crate::{
@@ -12,16 +12,16 @@ use std::{
     net::IpAddr,
 };
 
-/// Who has answered for which address.
+/// The MACs that replied for each address.
 pub type Answers = BTreeMap<IpAddr, BTreeSet<Mac>>;
 
-/// The groups for which this node asks: those that another one holds.
+/// The groups that this node probes: all that it does not hold.
 pub fn asked<'a>(me: &NodeName, state: &'a ClusterState, view: &ClusterView) -> Vec<&'a VipGroup> {
     let holders = holders(state, view);
     state.rules.vips.values().filter(|group| holders.get(&group.name).is_none_or(|holder| holder.node != me)).collect()
 }
 
-/// What is wrong with the answers for addresses of a group: for each that was asked for, who has answered.
+/// The findings from the replies for a group's addresses.
 pub fn judge(me: &NodeName, state: &ClusterState, view: &ClusterView, group: &VipGroup, answers: &Answers) -> Vec<Finding> {
     let holder = holders(state, view).get(&group.name).map(|holder| holder.node.clone());
     let right: BTreeSet<Mac> = holder
@@ -34,11 +34,11 @@ pub fn judge(me: &NodeName, state: &ClusterState, view: &ClusterView, group: &Vi
     for (vip, by) in answers {
         findings.extend(by.difference(&right).map(|mac| stranger(view, &group.name, *vip, *mac, holder.as_ref())));
         if let Some(holder) = holder.as_ref().filter(|_| by.is_disjoint(&right) && by.is_empty()) {
-            let what = format!("nobody answers for {vip}, which {holder} holds, when {me} asks");
+            let what = format!("{vip} is active on {holder}, but {me} gets no reply for it");
             findings.push(Finding::new(
                 holder,
                 what,
-                format!("look for a cable, a VLAN or a firewall between {me} and {holder}"),
+                format!("check the cabling, VLANs and firewalls between {me} and {holder}"),
             ));
         }
     }
@@ -46,8 +46,8 @@ pub fn judge(me: &NodeName, state: &ClusterState, view: &ClusterView, group: &Vi
 }
 
 fn stranger(view: &ClusterView, group: &VipName, vip: IpAddr, mac: Mac, holder: Option<&NodeName>) -> Finding {
-    let instead = holder.map_or_else(|| format!("nobody holds VIP group {group}"), |holder| format!("{holder} holds it"));
-    // Of IPv6 the kernel does not answer for what is on `lo`.
+    let instead = holder.map_or_else(|| format!("VIP group {group} has no active director"), |holder| format!("{holder} is the active director"));
+    // For IPv6, the kernel does not answer for addresses on `lo`.
     let silence = match vip {
         IpAddr::V4(_) => "on `lo` it needs arp_ignore = 1 and arp_announce = 2 (`lvs-agent realserver-script`)",
         IpAddr::V6(_) => "on `lo` it may stay, but not in `ip -6 neighbour show proxy`",
@@ -55,14 +55,14 @@ fn stranger(view: &ClusterView, group: &VipName, vip: IpAddr, mac: Mac, holder: 
     match owner(view, mac) {
         Some((node, interface)) => Finding::new(
             node,
-            format!("it answers for {vip} on {interface} ({mac}), and {instead}"),
-            format!("on {node}: `ip address | grep {vip}`; {silence}, on another interface it must go"),
+            format!("answers for {vip} on {interface} ({mac}), but {instead}"),
+            format!("on {node}, run `ip address | grep {vip}`: {silence}; remove it from any other interface"),
         ),
         None => Finding::new(
             mac,
-            format!("a machine that is no member answers for {vip}, and {instead}"),
+            format!("a non-member answers for {vip}, but {instead}"),
             format!(
-                "find {mac} in the switches' tables, and take {vip} off it; a real server without an agent must be silent about it (`lvs-agent realserver-script`)"
+                "find {mac} in the switches' MAC tables, and remove {vip} from that machine; a real server without an agent must suppress ARP for it (`lvs-agent realserver-script`)"
             ),
         ),
     }
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn the_holder_alone_may_answer() {
+    fn only_the_holder_may_answer() {
         let (state, mut view) = (cluster(), ClusterView::default());
         for (node, number) in [("d1", 11), ("r1", 21)] {
             let mut heard = NodeView { live: true, ..NodeView::default() };
@@ -101,20 +101,20 @@ mod tests {
                 .collect()
         };
         assert_eq!(found(&[11]), [""; 0]);
-        assert_eq!(found(&[]), ["d1: nobody answers for 192.0.2.100, which d1 holds, when r2 asks"]);
-        assert_eq!(found(&[11, 21]), ["r1: it answers for 192.0.2.100 on eth0 (02:00:00:00:00:15), and d1 holds it"]);
-        assert!(found(&[66])[0].starts_with("02:00:00:00:00:42: a machine that is no member answers"));
+        assert_eq!(found(&[]), ["d1: 192.0.2.100 is active on d1, but r2 gets no reply for it"]);
+        assert_eq!(found(&[11, 21]), ["r1: answers for 192.0.2.100 on eth0 (02:00:00:00:00:15), but d1 is the active director"]);
+        assert!(found(&[66])[0].starts_with("02:00:00:00:00:42: a non-member answers"));
         assert_eq!(asked(&name("d1"), &state, &view).len() + asked(&name("r1"), &state, &view).len(), 1);
     }
 
     #[test]
-    fn while_nobody_holds_a_vip_every_node_asks_for_it_and_nobody_may_answer() {
+    fn unheld_vip_must_not_be_answered() {
         let (state, view) = (cluster(), ClusterView::default());
         let group = &state.rules.vips[&name::<VipName>("front")];
         let found = |by: BTreeSet<Mac>| judge(&name("d1"), &state, &view, group, &[(host(100), by)].into());
         assert_eq!(found(BTreeSet::new()), []);
         let answers = found([mac(66)].into());
-        let what = "a machine that is no member answers for 192.0.2.100, and nobody holds VIP group front";
+        let what = "a non-member answers for 192.0.2.100, but VIP group front has no active director";
         assert_eq!(answers.iter().map(|finding| finding.what.as_str()).collect::<Vec<_>>(), [what]);
         for node in ["d1", "r1"] {
             assert_eq!(asked(&name(node), &state, &view), [group]);

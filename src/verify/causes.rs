@@ -1,6 +1,6 @@
-//! Names the settings of a node that commonly make a service fail although its servers work. Pure.
+//! Identifies node settings that commonly make a service fail although its servers work.
 //!
-//! Each of them is harmless on many machines, so `verify` shows them only beside a failure.
+//! Each of them is harmless on many machines, so `verify` shows them only next to a failure.
 
 use super::{Finding, Problem, Verification};
 use crate::{
@@ -21,7 +21,7 @@ pub struct Causes {
 }
 
 impl Causes {
-    /// `strict_interfaces`: those with a strict reverse path filter, if the node has several.
+    /// `strict_interfaces` are those with a strict reverse path filter, if the node has several.
     pub fn of(me: &NodeName, state: &ClusterState, firewall: &Firewall, strict_interfaces: &[String]) -> Self {
         let is_director = state.is_director(me);
         let services = || state.rules.services.values().map(|service| -> &Service { service });
@@ -71,7 +71,7 @@ impl Causes {
 
 impl Verification {
     /// Adds the causes that `node` has found: all of them if something `is_failing`, and otherwise
-    /// missing marks of services that no probe vouches for.
+    /// only missing marks of services that were not probed.
     pub fn add_causes(&mut self, node: &NodeName, causes: Causes, is_failing: bool) {
         let general = causes.general.into_iter().filter(|_| is_failing);
         let unmarked = causes.unmarked.into_iter().filter(|(service, _)| is_failing || self.unprobed.contains_key(service));
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn working_cluster_hears_of_no_cause() {
+    fn causes_are_hidden_without_a_failure() {
         let (mut verification, causes) =
             (Verification::default(), Causes::of(&name("d1"), &cluster(), &hostile(), &["eth0".to_owned()]));
         verification.add_causes(&name("d1"), causes.clone(), false);

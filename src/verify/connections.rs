@@ -1,4 +1,5 @@
-//! Connections as a director gives them to another one: packed, since there may be hundreds of thousands. Packing and unpacking those takes a while. Pure.
+//! Compresses a director's connection table for transfer. With hundreds of thousands of entries,
+//! packing and unpacking are slow.
 
 use crate::{
     kernel::SyncedConnection,
@@ -6,26 +7,19 @@ use crate::{
 };
 use serde::{Deserialize, Serialize};
 
-/// Less than an answer about a machine may have: the frame comes on top.
+/// Slightly below the RPC size limit, to leave room for the frame.
 const MAX_PACKED_BYTES: usize = 31 << 20;
 
-/// Connections of a director.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct PackedConnections(#[serde(with = "serde_bytes")] Vec<u8>);
 
 impl PackedConnections {
-    /// Packs them.
-    ///
-    /// # Errors
-    /// They are too many for an answer.
+    /// Fails if the connections exceed the size limit.
     pub fn of(connections: &[SyncedConnection]) -> Result<Self, CodecError> {
         packed::pack(&connections, MAX_PACKED_BYTES).map(Self)
     }
 
-    /// The connections.
-    ///
-    /// # Errors
-    /// The bytes are no connections.
+    /// Fails if the bytes are malformed.
     pub fn unpack(&self) -> Result<Vec<SyncedConnection>, CodecError> {
         packed::unpack(&self.0, MAX_PACKED_BYTES)
     }
@@ -38,7 +32,7 @@ mod tests {
     use std::net::{Ipv4Addr, SocketAddr};
 
     #[test]
-    fn connections_are_unpacked_as_they_were_packed() {
+    fn pack_and_unpack_round_trip() {
         let end = |ip: [u8; 4], port| SocketAddr::new(Ipv4Addr::from(ip).into(), port);
         let connection = |nth: u16| {
             let [high, low] = nth.to_be_bytes();

@@ -1,4 +1,4 @@
-//! What is wrong on this node itself: its VIPs, its settings, what other programs do to both. Pure.
+//! Checks this node itself: its VIPs, its settings, and interference by other programs.
 
 use super::Finding;
 use crate::{
@@ -11,10 +11,10 @@ use crate::{
 };
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
-/// Drift is told for so long after it was last seen.
+/// Drift is reported for this long after it was last seen.
 const RECENT: Duration = Duration::from_secs(600);
 
-/// What is known of this node.
+/// The state of this node.
 #[derive(Clone, Copy, Debug)]
 pub struct Machine<'a> {
     pub me: &'a NodeName,
@@ -26,25 +26,25 @@ pub struct Machine<'a> {
     pub now: BootInstant,
 }
 
-/// How many things were looked at, and what is wrong with them.
+/// Returns the number of checks, and those that failed.
 pub fn judge(machine: &Machine<'_>) -> (usize, Vec<Finding>) {
     let Machine { me, state, view, report, .. } = *machine;
     let mut findings = Vec::new();
     if machine.withdrawn {
-        findings.push(Finding::new(me, "it is out of service", format!("`systemctl restart lvs-agent` on {me} puts it back")));
+        findings.push(Finding::new(me, "the node is withdrawn", format!("`systemctl restart lvs-agent` on {me} puts it back in service")));
         return (1, findings);
     }
     let log = || format!("see `journalctl -u lvs-agent` on {me}");
     findings.extend(
-        report.error.iter().map(|error| Finding::new(me, format!("its kernel is not as the rules want it: {error}"), log())),
+        report.error.iter().map(|error| Finding::new(me, format!("cannot program the kernel: {error}"), log())),
     );
     for (vip, why) in report.in_place.iter().filter_map(|(vip, word)| Some((vip, word.as_ref().err()?))) {
-        findings.push(Finding::new(me, format!("it is not ready to serve VIP group {vip}: {why}"), log()));
+        findings.push(Finding::new(me, format!("not ready to serve VIP group {vip}: {why}"), log()));
     }
     for drift in report.drifted.iter().filter(|drift| machine.now < drift.last + RECENT) {
         let ago = (machine.now - drift.last).as_secs();
         let what = format!(
-            "another program changes what the agent keeps ({} times, last {ago} s ago): found {}, had to {}",
+            "another program keeps changing the agent's settings ({} times, last {ago} s ago): found {}, had to {}",
             drift.times, drift.found, drift.step
         );
         findings.push(Finding::new(
@@ -62,7 +62,7 @@ pub fn judge(machine: &Machine<'_>) -> (usize, Vec<Finding>) {
         if holds && here.iter().all(|found| found.interface == LOOPBACK) {
             findings.push(Finding::new(
                 me,
-                format!("it holds VIP group {}, and {vip} is on none of its interfaces", group.name),
+                format!("active for VIP group {}, but {vip} is on none of its interfaces", group.name),
                 log(),
             ));
         }
@@ -74,15 +74,15 @@ fn misplaced(me: &NodeName, found: &InstalledAddress, holds: bool) -> Option<Fin
     let InstalledAddress { interface, address, prefix, valid_lft, .. } = found;
     let remove = format!("`ip address delete {address}/{prefix} dev {interface}` on {me}");
     if !found.is_host() {
-        let what = format!("{address} is on {interface} as /{prefix}, so that it takes all of that network for its own");
-        return Some(Finding::new(me, what, format!("{remove}: the agent puts it there as /{}", host_prefix(address))));
+        let what = format!("{address} is on {interface} as /{prefix}, which makes that whole network local");
+        return Some(Finding::new(me, what, format!("{remove}: the agent adds it as /{}", host_prefix(address))));
     }
-    // One that ends by itself is the guard's own: it was handed over a moment ago.
+    // An address with a lifetime is the guard's own, from a recent handover.
     (interface != LOOPBACK && !holds && valid_lft.is_none()).then(|| {
         Finding::new(
             me,
-            format!("{address} is on {interface}, and this node does not hold it"),
-            format!("{remove}, and find who put it there"),
+            format!("{address} is on {interface}, but this node is not its active director"),
+            format!("{remove}, and find out what added it"),
         )
     })
 }
@@ -110,23 +110,23 @@ mod tests {
     }
 
     #[test]
-    fn a_vip_is_a_host_address_on_its_holder_and_on_lo() {
+    fn vip_must_be_a_host_address_on_holder_or_lo() {
         let (report, now) = (ReconcileReport::default(), BootInstant::default());
         assert_eq!(found(true, &[on("eth0", 32)], &report, now), [""; 0]);
         assert_eq!(found(false, &[on("lo", 32)], &report, now), [""; 0]);
         assert!(found(true, &[on("lo", 32)], &report, now)[0].ends_with("is on none of its interfaces"));
-        assert_eq!(found(false, &[on("eth0", 32)], &report, now), ["192.0.2.100 is on eth0, and this node does not hold it"]);
+        assert_eq!(found(false, &[on("eth0", 32)], &report, now), ["192.0.2.100 is on eth0, but this node is not its active director"]);
         let handed_over = InstalledAddress { valid_lft: Some(3), ..on("eth0", 32) };
         assert_eq!(found(false, &[handed_over], &report, now), [""; 0]);
         assert!(found(false, &[on("lo", 24)], &report, now)[0].starts_with("192.0.2.100 is on lo as /24"));
     }
 
     #[test]
-    fn drift_is_told_while_it_is_recent() {
+    fn only_recent_drift_is_reported() {
         let drift = Drift { step: "add x".to_owned(), found: "nothing".to_owned(), times: 3, last: BootInstant::default() };
         let report = ReconcileReport { drifted: vec![drift], ..ReconcileReport::default() };
         let told = found(false, &[], &report, BootInstant::from_boot(Duration::from_secs(7)));
-        assert_eq!(told, ["another program changes what the agent keeps (3 times, last 7 s ago): found nothing, had to add x"]);
+        assert_eq!(told, ["another program keeps changing the agent's settings (3 times, last 7 s ago): found nothing, had to add x"]);
         assert_eq!(found(false, &[], &report, BootInstant::from_boot(RECENT)), [""; 0]);
     }
 }

@@ -1,8 +1,7 @@
-//! Looks whether all is as it should be, from every node: at its own addresses and settings, at who answers for the VIPs, and at whether each real server would
-//! answer for them.
+//! Implements `verify`: each node checks its own addresses and settings, who answers for the VIPs,
+//! and whether each real server accepts packets for them.
 //!
-//! `machine`, `answers` and `paths` judge what was seen, `io` asks real servers, `task` does all of it on one node. `tables_task` compares IPVS with the
-//! rules. `connections` are for a director that missed them, `open` for people who want to know how many live on when a VIP moves.
+//! Also defines the queries that members send each other about their machines.
 
 mod answers;
 mod causes;
@@ -33,14 +32,14 @@ use crate::{
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Something that is not as it should be.
+/// A problem that `verify` has found.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct Finding {
-    /// The machine that it is about: a node, or a server without an agent.
+    /// The affected machine: a node, or a server without an agent.
     pub on: String,
-    /// What is wrong.
+    /// The description of the problem.
     pub what: String,
-    /// What to do about it.
+    /// The suggested fix.
     pub fix: String,
 }
 
@@ -50,44 +49,41 @@ impl Finding {
     }
 }
 
-/// What one node has found.
+/// The results of one node.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Examined {
-    /// How many questions it had.
+    /// The number of checks that it ran.
     pub checks: usize,
-    /// Those whose answers were wrong.
+    /// The checks that failed.
     pub findings: Vec<Finding>,
-    /// How many real servers it has not asked, since there are too many.
+    /// The number of real servers skipped because there are too many.
     pub left_out: usize,
 }
 
-/// What all nodes have found.
+/// The combined results of all nodes.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Verification {
-    /// The nodes that have looked, with the number of their questions.
+    /// The nodes that responded, with the number of checks that each ran.
     pub looked: BTreeMap<NodeName, usize>,
-    /// What is wrong, and who has seen it.
     pub problems: Vec<Problem>,
-    /// The directors that have not asked all real servers, with the number of those that are left out.
+    /// The directors that skipped real servers, with the number skipped.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub left_out: BTreeMap<NodeName, usize>,
-    /// The services that were not probed through their VIPs, each with the reason; the first 100.
+    /// The first 100 services that were not probed through their VIPs, each with the reason.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub unprobed: BTreeMap<ServiceName, String>,
 }
 
-/// Something that is not as it should be, as one or more nodes see it.
+/// A finding, with the nodes that reported it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Problem {
-    /// It.
     #[serde(flatten)]
     pub finding: Finding,
-    /// Who has seen it.
     pub seen_by: BTreeSet<NodeName>,
 }
 
 impl Verification {
-    /// Puts together what nodes have found, or why they have not answered.
+    /// Combines the nodes' results. A node that did not respond is a problem itself.
     pub fn of(nodes: impl IntoIterator<Item = (NodeName, Result<Examined, String>)>, asker: &NodeName) -> Self {
         let (mut looked, mut not_asked) = (BTreeMap::new(), BTreeMap::new());
         let mut found = BTreeMap::<Finding, BTreeSet<NodeName>>::new();
@@ -102,10 +98,10 @@ impl Verification {
                 }
                 Err(why) => {
                     let fix = format!(
-                        "see `systemctl status lvs-agent` on {node}; if it is gone for good: `lvs-agent node remove {node}`"
+                        "see `systemctl status lvs-agent` on {node}; if it is permanently gone, run `lvs-agent node remove {node}`"
                     );
                     found
-                        .entry(Finding::new(&node, format!("its agent does not answer: {why}"), fix))
+                        .entry(Finding::new(&node, format!("the agent does not respond: {why}"), fix))
                         .or_default()
                         .insert(asker.clone());
                 }
@@ -116,29 +112,29 @@ impl Verification {
     }
 }
 
-/// Asks a member about its machine.
+/// A query to a member about its machine.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Question {
-    /// Is all as it should be?
+    /// Runs the checks of `verify`.
     Verify,
-    /// What does IPVS have?
+    /// Lists the IPVS services and servers.
     Ipvs,
-    /// What has happened, as far as it has written that down?
+    /// Lists the recorded events.
     Events(EventQuery),
-    /// Which connections to the VIPs that it holds does IPVS have?
+    /// Lists the IPVS connections to the VIPs that it holds.
     Connections,
-    /// How many open connections to each VIP group does IPVS have?
+    /// Counts the open IPVS connections per VIP group.
     OpenConnections,
-    /// What does IPVS have beside its services?
+    /// Lists the IPVS state other than services.
     IpvsState(WantedConnections),
-    /// [`Question::Events`], with the kinds that level 1 lacks. For nodes that support level 3.
+    /// The same as `Events`, including the kinds that level 1 lacks. Needs level 3.
     EventsAsJson(EventQuery),
     /// Lists its settings that could make a service fail. Older releases do not understand it.
     Causes,
 }
 
 impl Question {
-    /// Whether directors alone have something to say to it.
+    /// Returns true if the query concerns only directors.
     pub const fn is_of_directors(self) -> bool {
         match self {
             Question::Ipvs | Question::IpvsState(_) | Question::OpenConnections => true,
@@ -149,48 +145,40 @@ impl Question {
     }
 }
 
-/// The answer to a [`Question`].
+/// The response to a [`Question`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Answer {
-    /// What it has found.
     Examined(Examined),
-    /// Its tables; `None`: IPVS is not loaded.
+    /// `None` if IPVS is not loaded.
     Ipvs(Option<Listing>),
-    /// What has happened, in the order of time, and how far it has come in telling others of it.
+    /// The events in time order, and the node's notification progress.
     Events(Vec<Event>, HandedOver),
-    /// Those that last.
+    /// The long-lived connections.
     Connections(PackedConnections),
-    /// So many, with samples.
+    /// Counts with samples.
     OpenConnections(BTreeMap<VipName, OpenConnections>),
-    /// What it has beside its services.
     IpvsState(IpvsState),
-    /// [`Answer::Events`], with each event as JSON.
+    /// The same as `Events`, with each event as JSON.
     EventsAsJson(Vec<String>, HandedOver),
-    /// The settings that could make a service fail.
     Causes(Causes),
 }
 
-/// What is said of a member that has answered another question.
-const OTHER_ANSWER: &str = "it has answered something else";
+const OTHER_ANSWER: &str = "unexpected response";
 
-/// Each gives what the answer to one kind of question has, or says that this one is to another question.
+/// Accessors for each kind of response. They fail on any other kind.
 impl Answer {
-    /// To [`Question::Verify`].
     pub fn examined(self) -> Result<Examined, String> {
         if let Self::Examined(examined) = self { Ok(examined) } else { Err(OTHER_ANSWER.to_owned()) }
     }
 
-    /// To [`Question::Causes`].
     pub fn causes(self) -> Result<Causes, String> {
         if let Self::Causes(causes) = self { Ok(causes) } else { Err(OTHER_ANSWER.to_owned()) }
     }
 
-    /// To [`Question::Ipvs`].
     pub fn ipvs(self) -> Result<Option<Listing>, String> {
         if let Self::Ipvs(table) = self { Ok(table) } else { Err(OTHER_ANSWER.to_owned()) }
     }
 
-    /// To [`Question::Events`] and [`Question::EventsAsJson`].
     pub fn events(self) -> Result<(Vec<Event>, HandedOver), String> {
         match self {
             Self::Events(events, handed_over) => Ok((events, handed_over)),
@@ -202,17 +190,14 @@ impl Answer {
         }
     }
 
-    /// To [`Question::Connections`].
     pub fn connections(self) -> Result<PackedConnections, String> {
         if let Self::Connections(packed) = self { Ok(packed) } else { Err(OTHER_ANSWER.to_owned()) }
     }
 
-    /// To [`Question::OpenConnections`].
     pub fn open_connections(self) -> Result<BTreeMap<VipName, OpenConnections>, String> {
         if let Self::OpenConnections(open) = self { Ok(open) } else { Err(OTHER_ANSWER.to_owned()) }
     }
 
-    /// To [`Question::IpvsState`].
     pub fn ipvs_state(self) -> Result<IpvsState, String> {
         if let Self::IpvsState(state) = self { Ok(state) } else { Err(OTHER_ANSWER.to_owned()) }
     }
@@ -229,7 +214,7 @@ mod tests {
     use crate::rules::fixture::name;
 
     #[test]
-    fn what_several_have_seen_is_one_problem_and_who_is_silent_is_another() {
+    fn merges_equal_findings_and_reports_silent_nodes() {
         let stranger = Finding::new("02:00:00:00:00:66", "answers for 192.0.2.100", "take it off");
         let saw = || Ok(Examined { checks: 3, findings: vec![stranger.clone()], left_out: 7 });
         let silent = Err("connection refused".to_owned());
@@ -241,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_to_another_question_is_an_error() {
+    fn mismatched_response_is_an_error() {
         assert_eq!(Answer::Ipvs(None).ipvs(), Ok(None));
         assert_eq!(Answer::Ipvs(None).examined(), Err(OTHER_ANSWER.to_owned()));
     }

@@ -1,5 +1,8 @@
-//! The open connections of VIP groups, as a director counts them for others: with a sample, by which one can tell how many of them another director knows. So the
-//! answer is short, however long IPVS's table is. Pure.
+//! Counts a director's open connections per VIP group, with a fixed-size sample from which their
+//! overlap with another director's can be estimated.
+//!
+//! Counts alone would not do: the other director also has entries for closed connections, which
+//! would hide the missing ones.
 
 use crate::{
     kernel::listing::Connection,
@@ -12,31 +15,33 @@ use std::{
     net::IpAddr,
 };
 
-/// So many connections are in the samples of all groups together,
+/// The total sample size across all groups.
 const SAMPLED: usize = 8192;
-/// and so many of each at least.
+/// The minimum sample size per group.
 const LEAST_SAMPLED: usize = 64;
-/// What the names of states begin with in which a connection of TCP or SCTP is being opened (`net/netfilter/ipvs/ip_vs_proto_tcp.c`, `ip_vs_proto_sctp.c`).
+/// Prefixes of the TCP and SCTP handshake states (`net/netfilter/ipvs/ip_vs_proto_tcp.c`,
+/// `ip_vs_proto_sctp.c`).
 const OPENING: [&str; 4] = ["SYN", "INIT", "COOKIE", "C-"];
 
-/// What a director has of the connections to one VIP group.
+/// A director's connections to one VIP group.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct OpenConnections {
-    /// So many are established.
+    /// The number of established connections.
     pub open: u64,
     /// Connections in their handshake, which the kernel does not sync yet.
     pub opening: u64,
-    /// Numbers that stand for those that are established; of many, those with the lowest numbers.
+    /// The lowest hashes of the established connections.
     sample: BTreeSet<u64>,
 }
 
 impl OpenConnections {
-    /// How many of those that are established another director knows. Where they are many, it is worked out from the samples; `None`: these have nothing in common.
+    /// The number of these established connections that `other` has too. Estimated if the samples
+    /// are partial; `None` if their ranges do not overlap.
     pub fn known_by(&self, other: &Self) -> Option<u64> {
         if self.open == 0 {
             return Some(0);
         }
-        // Above the last number of a sample that is not whole, that director may know more than it says.
+        // A partial sample says nothing about hashes above its last.
         let last = if count(other.sample.len()) == other.open { u64::MAX } else { *other.sample.last()? };
         let compared = self.sample.range(..=last);
         let known = compared.clone().filter(|number| other.sample.contains(*number)).count();
@@ -44,17 +49,16 @@ impl OpenConnections {
     }
 }
 
-/// Counts the connections to VIP groups, one after the other.
+/// Accumulates the connection counts of VIP groups.
 #[derive(Clone, Debug)]
 pub struct OpenCount {
     group_of: BTreeMap<IpAddr, VipName>,
     groups: BTreeMap<VipName, OpenConnections>,
-    /// So many are in the sample of a group.
+    /// The sample size per group.
     sampled: usize,
 }
 
 impl OpenCount {
-    /// None has been counted yet.
     pub fn of(vips: &BTreeMap<VipName, VipGroup>) -> Self {
         let addresses =
             |group: &VipGroup| group.addresses.iter().map(|address| (*address, group.name.clone())).collect::<Vec<_>>();
@@ -65,11 +69,11 @@ impl OpenCount {
         }
     }
 
-    /// The next one.
+    /// Counts one connection.
     pub fn take(&mut self, connection: &Connection) {
         let Connection { protocol, state, ends: [client, service, _], .. } = connection;
         let group = self.group_of.get(&service.ip()).and_then(|group| self.groups.get_mut(group));
-        // An entry without a client's port says where a client's next connections go.
+        // An entry without a client port is a persistence template.
         let Some(group) = group.filter(|_| client.port() != 0) else { return };
         if state == "ESTABLISHED" {
             group.open += 1;
@@ -82,7 +86,6 @@ impl OpenCount {
         }
     }
 
-    /// All that were counted.
     pub fn into_groups(self) -> BTreeMap<VipName, OpenConnections> {
         self.groups
     }
@@ -97,7 +100,7 @@ mod tests {
     use super::*;
     use crate::rules::fixture::{name, vip};
 
-    /// Connections with these ports of one client, through the VIP group `web` at 192.0.2.100.
+    /// Counts connections from these client ports to the VIP group `web` at 192.0.2.100.
     fn counted(ports: impl IntoIterator<Item = u16>, state: &str) -> OpenConnections {
         let mut count = OpenCount::of(&[(name("web"), vip("web", 100))].into());
         for port in ports {
@@ -110,16 +113,16 @@ mod tests {
     }
 
     #[test]
-    fn few_connections_are_compared_one_by_one_and_what_only_the_other_has_does_not_count() {
+    fn small_tables_are_compared_exactly() {
         let here = counted(1000..1820, "ESTABLISHED");
-        assert_eq!((here.open, here.opening), (820, 0), "those of another VIP are left out");
+        assert_eq!((here.open, here.opening), (820, 0), "connections to another VIP are ignored");
         assert_eq!(here.known_by(&counted((900..1500).chain(1502..1900), "ESTABLISHED")), Some(818));
         assert_eq!(here.known_by(&OpenConnections::default()), Some(0));
         assert_eq!(OpenConnections::default().known_by(&here), Some(0));
     }
 
     #[test]
-    fn of_many_connections_it_is_worked_out_from_a_sample() {
+    fn large_tables_are_estimated_from_samples() {
         let here = counted(1000..41_000, "ESTABLISHED");
         assert_eq!((here.open, here.sample.len()), (40_000, SAMPLED));
         assert_eq!(here.known_by(&here), Some(40_000));
@@ -128,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_being_opened_is_counted_apart_and_what_has_ended_is_not() {
+    fn handshakes_count_separately_and_closed_do_not() {
         let counts = |state| {
             let counted = counted([1000, 1001, 0], state);
             (counted.open, counted.opening)

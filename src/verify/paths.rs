@@ -1,4 +1,4 @@
-//! Which real servers a director asks whether they would answer for a VIP, and what their silence means. Pure.
+//! Selects the real servers that a director probes for a VIP, and interprets the results.
 
 use super::Finding;
 use crate::{
@@ -9,45 +9,44 @@ use crate::{
 };
 use std::{collections::BTreeMap, net::IpAddr};
 
-/// So many are asked at most, of all services: their answers have to be heard within a second.
+/// Maximum servers probed across all services, so that the replies arrive within a second.
 const MOST: usize = 512;
 
-/// The way of a packet from this director to a real server.
+/// A forwarding path from this director to a real server.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Path {
-    /// The server's machine, as people know it.
+    /// The server's name for messages.
     pub on: String,
-    /// Its address.
     pub server: IpAddr,
-    /// How packets reach it.
     pub way: ForwardMethod,
-    /// The VIP, with the service's first port if that is of TCP; of a translated service the server's own address and port.
+    /// The probe's destination: the VIP, with the service's first port for TCP. Under NAT, the
+    /// server's own address and port.
     pub to: AskedFor,
     /// No agent maintains its return path.
     pub is_agentless: bool,
-    /// It gets no traffic, because checks find it down: of interest is only whether that is for want of the VIP.
+    /// The server is down. The only question is whether a missing VIP is the cause.
     pub is_down: bool,
 }
 
-/// What became of a question.
+/// The result of a path probe.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Seen {
-    /// The server takes connections.
+    /// The server accepts connections.
     Answers,
-    /// It refuses them.
     Refuses,
-    /// Nothing came.
+    /// No reply arrived.
     Silence,
-    /// It answers short packets, and none of so many bytes.
+    /// The server replies to short packets, but not to packets of this size.
     TooLong(usize),
-    /// The server itself is not found on its network.
+    /// The server's address does not resolve on its network.
     NoNeighbour,
-    /// This node could not ask, for this reason.
+    /// This node could not send the probe, for this reason.
     Unasked(String),
 }
 
-/// The ways to all servers that get traffic, or would if they were up, and how many more servers there are than are asked. `holds`: of translated services only the holder
-/// can tell whether answers come back to it.
+/// The paths to all servers that get traffic, or would if they were up, and the number of servers
+/// skipped. NAT paths are probed only where this node `holds` the VIP, since responses return only
+/// to the holder.
 pub fn paths(state: &ClusterState, report: &ReconcileReport, holds: impl Fn(&VipName) -> bool) -> (Vec<Path>, usize) {
     let present: BTreeMap<_, _> = report.decisions.iter().map(|decision| (&decision.target, &decision.presence)).collect();
     let (mut paths, mut left_out) = (Vec::new(), 0);
@@ -58,7 +57,7 @@ pub fn paths(state: &ClusterState, report: &ReconcileReport, holds: impl Fn(&Vip
             Some(Presence::Out(_)) | None => continue,
         };
         let mut to = asked_for(state, service, server);
-        // An agent leads back the service's own answers alone, and says itself when it cannot.
+        // An agent routes back only the service's own responses, and reports failures itself.
         if to.is_empty() && server.forward == ForwardMethod::Nat && server.agentless {
             to.push(AskedFor::Echo(server.address));
         }
@@ -84,7 +83,7 @@ pub fn paths(state: &ClusterState, report: &ReconcileReport, holds: impl Fn(&Vip
     (paths, left_out)
 }
 
-/// What it means.
+/// The finding for a result, if it is a problem.
 pub fn judge(me: &NodeName, path: &Path, seen: &Seen) -> Option<Finding> {
     let Path { on, server, way, to, is_agentless, is_down } = path;
     if *is_down && *seen != Seen::Silence {
@@ -95,50 +94,50 @@ pub fn judge(me: &NodeName, path: &Path, seen: &Seen) -> Option<Finding> {
     let (what, fix) = match seen {
         Seen::Answers => return None,
         Seen::Refuses => (
-            format!("it refuses connections to {to}"),
-            format!("have its server listen on all addresses, or on {vip} too: `ss -ltn` on {on}"),
+            format!("refuses connections to {to}"),
+            format!("make the server listen on all addresses, or also on {vip}: check `ss -ltn` on {on}"),
         ),
         Seen::Silence if *way == ForwardMethod::Nat => {
             let route = match is_agentless {
                 true => {
-                    "its default route must lead to the VIP group's address in its network (`lvs-agent realserver-script --forward nat`)"
+                    "the default route must point to the VIP group's address on that network (`lvs-agent realserver-script --forward nat`)"
                 }
                 false => {
-                    "its agent must run, no `ip rule` before 7400 may capture the answers, `nft -t list ruleset` must show lvs-agent-reply"
+                    "the agent must be running, no `ip rule` before 7400 may capture the responses, `nft -t list ruleset` must show lvs-agent-reply"
                 }
             };
-            let dropped = if matches!(to, AskedFor::Echo(_)) { "echo requests" } else { "its answers" };
+            let dropped = if matches!(to, AskedFor::Echo(_)) { "echo requests" } else { "the responses" };
             (
-                format!("its answers from {to} to clients in other networks do not come back through the director"),
+                format!("responses from {to} to clients in other networks do not return through the director"),
                 format!("on {on}: {route}, and no firewall may drop {dropped}"),
             )
         }
         Seen::Silence if matches!(to, AskedFor::Echo(_)) => (
-            format!("it does not answer an echo request to {vip} that a director sends it {by}"),
+            format!("does not answer an echo request to {vip} sent {by}"),
             format!(
-                "on {on}: `ip address | grep {vip}` must show it as a host address (`lvs-agent realserver-script` puts it there), and echo requests must be answered (`sysctl net.ipv4.icmp_echo_ignore_all`, firewall)"
+                "on {on}: `ip address | grep {vip}` must show a host address (`lvs-agent realserver-script` adds it), and echo requests must be allowed (`sysctl net.ipv4.icmp_echo_ignore_all`, firewall)"
             ),
         ),
         Seen::Silence => (
-            format!("it does not answer packets for {to} that a director sends it {by}"),
+            format!("does not answer packets for {to} forwarded {by}"),
             format!(
-                "on {on}: `ip address | grep {vip}` must show it as a host address (`lvs-agent realserver-script` puts it there), and no firewall may drop packets for it"
+                "on {on}: `ip address | grep {vip}` must show a host address (`lvs-agent realserver-script` adds it), and no firewall may drop packets for it"
             ),
         ),
         Seen::TooLong(bytes) => (
-            format!("it answers short packets for {to} {by}, and none of {bytes} bytes"),
+            format!("answers short packets for {to} {by}, but not packets of {bytes} bytes"),
             format!(
                 "give every link between directors and {on} the same MTU (`ip link`), or the servers' interfaces a smaller one than the directors'"
             ),
         ),
         Seen::NoNeighbour => (
-            format!("nobody answers for {server} on the network of {me}: direct routing does not pass routers"),
+            format!("{server} does not resolve on the network of {me}: direct routing cannot cross routers"),
             "connect it to the directors' network, or use forward = \"tun\"".to_owned(),
         ),
         Seen::Unasked(why) => {
             return Some(Finding::new(
                 me,
-                format!("it cannot ask {on} for {to}: {why}"),
+                format!("cannot probe {on} for {to}: {why}"),
                 format!("see `journalctl -u lvs-agent` on {me}"),
             ));
         }
@@ -156,7 +155,7 @@ mod tests {
     };
 
     #[test]
-    fn servers_that_get_traffic_are_asked_for_the_vip_and_silence_is_told_with_what_to_do() {
+    fn servers_in_rotation_are_probed_and_silence_reported() {
         let state = cluster();
         let decision = |server: &str, presence| Decision {
             target: target("http", server),
@@ -174,15 +173,15 @@ mod tests {
         let me = name("d1");
         assert_eq!(judge(&me, &paths[0], &Seen::Answers), None);
         let found = judge(&me, &paths[0], &Seen::Silence).unwrap();
-        assert_eq!(found.what, "it does not answer packets for 192.0.2.100:80 that a director sends it by direct routing");
+        assert_eq!(found.what, "does not answer packets for 192.0.2.100:80 forwarded by direct routing");
         assert_eq!(judge(&me, &paths[0], &Seen::Unasked("x".to_owned())).unwrap().on, "d1");
         let down = Path { is_down: true, ..paths[0].clone() };
-        assert!(judge(&me, &down, &Seen::Silence).is_some(), "the want of the VIP is why it is down");
+        assert!(judge(&me, &down, &Seen::Silence).is_some(), "the missing VIP is why it is down");
         assert_eq!((judge(&me, &down, &Seen::Refuses), judge(&me, &down, &Seen::NoNeighbour)), (None, None));
     }
 
     #[test]
-    fn the_way_back_from_a_translated_server_without_an_agent_is_tried_by_an_echo_where_no_port_is_of_tcp() {
+    fn agentless_udp_nat_server_is_probed_by_echo() {
         let mut state = cluster();
         let service = state.rules.services.get_mut(&name::<ServiceName>("http")).unwrap();
         service.listener = Listener::Ports(Protocol::Udp, Ports::one(53));
@@ -202,18 +201,18 @@ mod tests {
         assert_eq!(
             found.iter().map(|path| path.to).collect::<Vec<_>>(),
             [AskedFor::Echo(host(22))],
-            "r1's agent leads back UDP alone"
+            "r1's agent routes back only UDP"
         );
         let silent = judge(&name("d1"), &found[0], &Seen::Silence).unwrap();
         assert!(
-            silent.what.contains("do not come back through the director") && silent.fix.ends_with("echo requests"),
+            silent.what.contains("do not return through the director") && silent.fix.ends_with("echo requests"),
             "{silent:?}"
         );
-        assert_eq!(paths(&state, &report, |_| false).0, [], "only its holder can tell");
+        assert_eq!(paths(&state, &report, |_| false).0, [], "only the holder sees the responses");
     }
 
     #[test]
-    fn a_server_without_a_port_of_tcp_is_sent_an_echo_request_and_more_than_are_asked_are_counted() {
+    fn non_tcp_service_uses_echo_and_excess_is_counted() {
         let mut state = cluster();
         let service = state.rules.services.get_mut(&name::<ServiceName>("http")).unwrap();
         service.listener = Listener::Mark(8);
@@ -235,6 +234,6 @@ mod tests {
         assert_eq!((paths.len(), left_out), (MOST, servers.len() - MOST));
         assert_eq!(paths[0].to.to_string(), "192.0.2.100");
         let found = judge(&name("d1"), &paths[0], &Seen::Silence).unwrap();
-        assert_eq!(found.what, "it does not answer an echo request to 192.0.2.100 that a director sends it by direct routing");
+        assert_eq!(found.what, "does not answer an echo request to 192.0.2.100 sent by direct routing");
     }
 }

@@ -1,5 +1,5 @@
-//! Judges services as clients see them: probes through their VIPs, and pools without a healthy
-//! server. Pure.
+//! Evaluates services as clients see them: probes through their VIPs, and pools without a healthy
+//! server.
 
 use super::{Finding, Problem, Verification};
 use crate::{
@@ -9,7 +9,7 @@ use crate::{
     vip_probe::{Conclusion, Doubt, Occasion, Outcome, Outcomes, Probed, Rosters, Unprobed, healthy_servers},
 };
 
-/// Most services that are named for each kind of result.
+/// Maximum services named for each kind of result.
 const NAMED: usize = 100;
 
 /// The findings of one prober.
@@ -26,16 +26,16 @@ pub fn judge_probes(me: &NodeName, state: &ClusterState, view: &ClusterView, pro
             Some(Layer::Forwarding) => Finding::new(
                 holder,
                 format!("service {service} fails through its VIP although its servers are healthy ({failure})"),
-                format!("look at the firewall and routes of {holder} and of the servers; {or_off}"),
+                format!("check the firewall and routes of {holder} and of the servers; {or_off}"),
             ),
             Some(Layer::Response) => Finding::new(
                 holder,
                 format!("service {service} accepts connections through its VIP, but fails its check there ({failure})"),
-                format!("look at the MTU on the path, and at how the servers treat requests for the VIP; {or_off}"),
+                format!("check the MTU on the path, and how the servers handle requests for the VIP; {or_off}"),
             ),
             Some(Layer::Servers) | None => Finding::new(
                 format!("service {service}"),
-                format!("it fails through its VIP, and so do its servers directly ({failure})"),
+                format!("fails through its VIP, and so do its servers directly ({failure})"),
                 format!("see `lvs-agent status --service {service}`, and repair the servers"),
             ),
         })
@@ -46,7 +46,7 @@ pub fn judge_probes(me: &NodeName, state: &ClusterState, view: &ClusterView, pro
         findings.push(Finding::new(
             me,
             format!(
-                "{} probes through VIPs had no result in time, the first of service {service} at {address}",
+                "{} probes through VIPs timed out, first for service {service} at {address}",
                 unfinished.len()
             ),
             "see `lvs-agent status`, and look for slow servers or packet loss",
@@ -56,13 +56,13 @@ pub fn judge_probes(me: &NodeName, state: &ClusterState, view: &ClusterView, pro
 }
 
 impl Verification {
-    /// Adds the services without a healthy server, and lists those that nobody could probe.
+    /// Adds the services without a healthy server, and lists those that no node could probe.
     pub fn with_services(mut self, asker: &NodeName, state: &ClusterState, view: &ClusterView) -> Self {
         let services = || state.rules.services.values();
         for service in services().filter(|service| healthy_servers(state, view, service).is_empty()).take(NAMED) {
             let fix = format!("see `lvs-agent status --service {}`", service.name);
             let finding =
-                Finding::new(format!("service {}", service.name), "it has no healthy server that takes new connections", fix);
+                Finding::new(format!("service {}", service.name), "no healthy server accepts new connections", fix);
             self.problems.push(Problem { finding, seen_by: [asker.clone()].into() });
         }
         let rosters = Rosters::of(&state.rules);
@@ -97,7 +97,7 @@ mod tests {
     };
 
     #[test]
-    fn service_without_a_healthy_server_is_a_problem_even_if_unprobed() {
+    fn empty_pool_is_a_problem_even_if_unprobed() {
         let (mut state, view) = healthy();
         service(&mut state.rules).no_vip_probe = true;
         let verify = |state: &ClusterState| {

@@ -1,9 +1,9 @@
-//! Finds services whose clients start connections that never complete, from IPVS's own data. Pure.
+//! Uses IPVS's own data to find services whose clients start connections that never complete.
 //!
-//! The counters are cheap, and show when new connections consist of few small packets. Only then is
-//! a sample of the connection table read. A service stalls if several handshakes are stuck that are
-//! newer than the last packet of any completed connection. So a SYN flood beside real traffic, or
-//! one dead server among others, is no stall.
+//! The counters are cheap, and show when new connections consist of a few small packets. Only then
+//! is a sample of the connection table read. A service stalls if several stuck handshakes are newer
+//! than the last packet of any completed connection. So neither a SYN flood beside real traffic nor
+//! one dead server among others counts.
 
 use crate::{
     gossip::ClusterView,
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_newer_completed_connection_of_a_client_ends_a_stall() {
+    fn only_newer_client_connection_ends_a_stall() {
         assert_eq!(found(3, Some((false, "FIN_WAIT", 118))), 0);
         assert_eq!(found(3, Some((false, "ESTABLISHED", 899))), 0);
         assert_eq!(found(3, Some((false, "FIN_WAIT", 110))), 1, "it is older");

@@ -1,4 +1,4 @@
-//! Looks whether IPVS has what the rules want: now, and not when the loop that sees to it last looked.
+//! Compares IPVS with the configuration directly, independently of the reconciler.
 
 use super::Finding;
 use crate::{
@@ -16,14 +16,14 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-/// What has just changed is mended, or reported, within this time.
+/// The reconciler repairs or reports a fresh difference within this time.
 const MENDED: Duration = Duration::from_millis(1500);
-/// A table of thousands of services is read within this time.
+/// Enough to read a table of thousands of services.
 const READ_WITHIN: Duration = Duration::from_secs(3);
-/// So many differences are named; of the others their number is told.
+/// Maximum differences named; the rest are counted.
 const NAMED: usize = 5;
 
-/// What is wrong with the tables of this director, at a first look and still at a second one.
+/// The differences in this director's IPVS tables that persist across two readings.
 pub async fn examine_tables(
     me: &NodeName,
     state: &watch::Receiver<Arc<ClusterState>>,
@@ -33,8 +33,8 @@ pub async fn examine_tables(
     let look = || async {
         let (state, report) = (state.borrow().clone(), report.borrow().clone());
         match timeout(READ_WITHIN, read(state, report)).await {
-            Ok(read) => read.map_err(|why| Finding::new(me, format!("its IPVS tables cannot be read: {why}"), log())),
-            Err(_) => Err(Finding::new(me, format!("its IPVS tables cannot be read within {READ_WITHIN:?}"), log())),
+            Ok(read) => read.map_err(|why| Finding::new(me, format!("cannot read the IPVS tables: {why}"), log())),
+            Err(_) => Err(Finding::new(me, format!("cannot read the IPVS tables within {READ_WITHIN:?}"), log())),
         }
     };
     let both = async {
@@ -51,15 +51,15 @@ pub async fn examine_tables(
         Err(unread) => return vec![unread],
     };
     let more = wrong.len().saturating_sub(NAMED);
-    let more = (more > 0).then(|| format!("{more} more such things"));
-    let fix = format!("find the program that changes IPVS's tables on {me}, or {}", log());
-    let finding = |what: String| Finding::new(me, format!("IPVS has not what the rules want: {what}"), fix.clone());
+    let more = (more > 0).then(|| format!("{more} more differences"));
+    let fix = format!("find the program that changes the IPVS tables on {me}, or {}", log());
+    let finding = |what: String| Finding::new(me, format!("IPVS differs from the configuration: {what}"), fix.clone());
     wrong.into_iter().take(NAMED).chain(more).map(finding).collect()
 }
 
-/// The differences. The worker has one thread: a large table is taken apart and compared on another one.
+/// Reads the differences. Parsing and comparing run off the worker's only thread.
 async fn read(state: Arc<ClusterState>, report: ReconcileReport) -> Result<BTreeSet<String>, String> {
-    // Until then the loop itself says why.
+    // Until the revision is applied, the reconciler reports its own errors.
     if report.applied_revision != state.revision {
         return Ok(BTreeSet::new());
     }

@@ -1,4 +1,4 @@
-//! One node looks whether all is as it should be: itself, its neighbours, and as a director the ways to real servers.
+//! Runs one node's checks: itself, its neighbours and, on a director, the paths to real servers.
 
 use super::{
     Examined, Finding, answers, io,
@@ -22,22 +22,17 @@ use std::{
     net::IpAddr,
 };
 
-/// What is known of the node that looks.
+/// The state of the node that runs the checks.
 #[derive(Clone, Copy, Debug)]
 pub struct Subject<'a> {
-    /// It.
     pub me: &'a NodeName,
-    /// The replicated state.
     pub state: &'a ClusterState,
-    /// What members say.
     pub view: &'a ClusterView,
-    /// The last result of reconciling.
     pub report: &'a ReconcileReport,
-    /// It is out of service.
     pub withdrawn: bool,
 }
 
-/// Looks. Takes a second or two.
+/// Runs the checks, which takes a second or two.
 pub async fn examine(subject: Subject<'_>) -> Examined {
     let Subject { me, state, view, report, withdrawn } = subject;
     let addresses = match Addresses::open() {
@@ -45,14 +40,14 @@ pub async fn examine(subject: Subject<'_>) -> Examined {
         Err(error) => Err(error),
     };
     let vips: BTreeSet<IpAddr> = state.rules.vips.values().flat_map(|group| &group.addresses).copied().collect();
-    // Other addresses there may be this machine's only ones, from which it asks.
+    // Keep other addresses on such interfaces: they may be this machine's only probe sources.
     let is_silent_vip = |found: &InstalledAddress| vips.contains(&found.address) && is_unheard(found);
     let addresses = match addresses {
         Ok(addresses) => addresses.into_iter().filter(|found| !is_silent_vip(found)).collect::<Vec<_>>(),
         Err(error) => {
             let unseen = Finding::new(
                 me,
-                format!("its addresses cannot be read: {error}"),
+                format!("cannot read the node's addresses: {error}"),
                 format!("see `journalctl -u lvs-agent` on {me}"),
             );
             return Examined { checks: 1, findings: vec![unseen], left_out: 0 };
@@ -67,7 +62,7 @@ pub async fn examine(subject: Subject<'_>) -> Examined {
                 Ok(answers) => findings.extend(answers::judge(me, state, view, group, &answers)),
                 Err(error) => findings.push(Finding::new(
                     me,
-                    format!("it cannot ask who answers on {interface}: {error}"),
+                    format!("cannot send neighbour probes on {interface}: {error}"),
                     format!("see `ip link show {interface}` on {me}"),
                 )),
             }
@@ -78,15 +73,16 @@ pub async fn examine(subject: Subject<'_>) -> Examined {
         Ok(seen) => findings.extend(paths.iter().zip(&seen).filter_map(|(path, seen)| paths::judge(me, path, seen))),
         Err(error) => findings.push(Finding::new(
             me,
-            format!("it cannot ask real servers: {error}"),
+            format!("cannot probe real servers: {error}"),
             format!("see `journalctl -u lvs-agent` on {me}"),
         )),
     }
     Examined { checks: checks + paths.len(), findings, left_out }
 }
 
-/// Where this machine can ask for which addresses of a group: those on one interface of the directors are on one network, and it is there if it has an
-/// address in the network of one of them.
+/// A group's addresses by the local interface that can probe them. Addresses on one director
+/// interface share a network, which this machine is on if it has an address in the subnet of any of
+/// them.
 fn by_interface<'a>(group: &VipGroup, addresses: &'a [InstalledAddress]) -> BTreeMap<&'a str, BTreeSet<IpAddr>> {
     let mut asked = BTreeMap::<&str, BTreeSet<IpAddr>>::new();
     for interface in group.interfaces() {

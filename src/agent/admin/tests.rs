@@ -1,4 +1,4 @@
-//! Tests of the API's answers on a node without a running member.
+//! Tests of the admin API on a node without a running member.
 
 use super::*;
 use crate::model::Access;
@@ -9,7 +9,7 @@ fn seen() -> Seen {
 }
 
 #[tokio::test]
-async fn a_guard_of_another_version_and_a_withdrawal_are_problems_of_this_node() {
+async fn old_guard_and_withdrawal_show_in_status() {
     let text = "node = \"r1\"\nroles = [\"real-server\"]\naddress = \"10.0.0.21\"\n";
     let config = Arc::new(AgentConfig::parse("agent.toml", text, "r1").unwrap());
     let no_fence = watch::channel(Some("no nftables".to_owned())).1;
@@ -22,7 +22,7 @@ async fn a_guard_of_another_version_and_a_withdrawal_are_problems_of_this_node()
 }
 
 #[tokio::test]
-async fn outside_of_a_cluster_nothing_is_answered_but_what_enters_one() {
+async fn requests_fail_outside_a_cluster() {
     let text = "node = \"r1\"\nroles = [\"real-server\"]\naddress = \"10.0.0.21\"\n";
     let config = Arc::new(AgentConfig::parse("agent.toml", text, "r1").unwrap());
     let agent = Agent::new(config, seen(), mpsc::channel(1).0);

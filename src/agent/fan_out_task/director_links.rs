@@ -1,4 +1,4 @@
-//! Projects the gossip view to the directors' links, for the return path of NAT. Pure.
+//! Derives the directors' links from the gossip view, for the NAT return path.
 
 use crate::{
     gossip::ClusterView,
@@ -8,7 +8,7 @@ use crate::{
 };
 use std::collections::BTreeMap;
 
-/// The directors whose interfaces have been heard. Only real servers need them.
+/// The directors whose interfaces are known from gossip. Only real servers need them.
 pub(super) fn director_links(roles: &Roles, state: &ClusterState, view: &ClusterView) -> BTreeMap<NodeName, DirectorLink> {
     if !roles.has(Role::RealServer) {
         return BTreeMap::new();

@@ -1,4 +1,5 @@
-//! How fit this director is for its VIP groups: from what it sees itself and what others say, to the guard.
+//! Derives this director's fitness for its VIP groups from local and gossiped evidence, and sends
+//! it to the guard.
 
 use super::{FanOut, Told};
 use crate::{
@@ -14,14 +15,16 @@ use crate::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a fitness is made from: the rules, what others say, what this node observes, where VIPs are ready.
+/// The inputs of the fitness: cluster state, gossip view, local check results, and VIP readiness.
 type Known<'a> = (&'a ClusterState, &'a ClusterView, &'a BTreeMap<Target, Observation>, &'a BTreeMap<NodeName, VipsReady>);
 
-/// A director that would break the connections that are open. One that reaches less than half of the servers leaves the VIP to it nevertheless.
+/// Fitness of a director that would break open connections. At half, it still takes over from a
+/// director that reaches fewer than half of its servers.
 const UNFILLED: Fitness = Fitness(500);
 
 impl FanOut {
-    /// The groups for which this director is less fit, once that is known, and the pools that it keeps whole.
+    /// Returns the groups for which this director is degraded, once known, and the pools that it
+    /// keeps whole.
     pub(super) fn fit(
         &mut self,
         known: Known<'_>,
@@ -33,7 +36,7 @@ impl FanOut {
         let hears_others = view.others(&self.config.node).next().is_some();
         self.first_round.step(report.hearings, now);
         if !state.is_director(&self.config.node) {
-            // It takes note of the time all the same.
+            // Step anyway, so that the timers advance.
             let nothing = Evidence { state, lost: &BTreeMap::new(), down: &BTreeSet::new(), against: &[], hears_others };
             self.fitness.step(&nothing, now);
             self.path_grace.step(BTreeMap::new(), now);
@@ -46,7 +49,7 @@ impl FanOut {
         self.path_grace.step(path_graces(&reach), now);
         let down = pools_found_down(state, own);
         self.fitness.step(&Evidence { state, lost: &lost, down: &down, against: &against, hears_others }, now);
-        // Where no other director does better, what cannot be reached is left out: nobody else would forward to it.
+        // Unless another director can do better, unreachable servers are taken out of rotation.
         let others_do_better = |service: &ServiceName, pool: LostPool| {
             let fitness = Fitness::share(pool.reached, pool.servers);
             let vip = state.rules.services.get(service).map(|service| &service.vip);
@@ -56,22 +59,22 @@ impl FanOut {
         (self.fitness.less_fit(), kept.map(|(service, _)| service.clone()).collect())
     }
 
-    /// What speaks against this director besides what it does not reach.
+    /// The reasons for reduced fitness other than unreachable servers.
     fn against(&mut self, state: &ClusterState, view: &ClusterView, report: &ReconcileReport) -> Vec<(VipName, Fitness, String)> {
         let of_kernel = report.unprogrammed.iter().map(|(vip, Unprogrammed { failed, services, why })| {
-            let reason = format!("{failed} of {services} IPVS services are not in its kernel as they should be: {why}");
+            let reason = format!("{failed} of {services} IPVS services could not be programmed: {why}");
             (vip.clone(), Fitness::share(services.saturating_sub(*failed), *services), reason)
         });
         let findings = self.sources.tracks.borrow_and_update().clone();
         let of_tracks = tracked(&self.config.tracks, &findings, state.rules.vips.values());
-        // Who holds a group knows its connections. Where nobody does, nobody knows more than this director.
+        // Only a group's holder has its connections. Without a holder there is nothing to copy.
         let (now, known) = (Hearings::until_now(report.hearings, view), self.sources.refilled.borrow_and_update());
         let ownership = self.sources.ownership.borrow();
         let is_here = |vip: &VipName| ownership.get(vip).is_some_and(Holding::is_held);
-        // Mostly there are none, so that not every node is looked at for every group.
+        // Usually empty, which avoids checking every node for every group.
         let others = view.others(&self.config.node).map(|(node, _)| node);
         let unknown: Vec<&NodeName> = others.filter(|node| now.has_begun_since(&known, node)).collect();
-        // A VRRP router that is no member tells of its connections by IPVS alone.
+        // A non-member VRRP router shares its connections only through IPVS sync messages.
         let is_new = self.first_round.deadline().is_some();
         let is_strangers = |vip: &VipName| {
             let follows = matches!(ownership.get(vip), Some(Holding::Backup { master: Some(_), .. }));
@@ -82,31 +85,32 @@ impl FanOut {
         // A group without an address has no connections.
         let groups = state.rules.vips.iter().filter(|(_, group)| hears && !group.addresses.is_empty()).map(|(vip, _)| vip);
         let unfilled = groups.filter(|vip| !is_here(vip) && is_unknown(vip));
-        let unfilled = unfilled.map(|vip| (vip.clone(), UNFILLED, "it does not know the open connections yet".to_owned()));
+        let unfilled = unfilled.map(|vip| (vip.clone(), UNFILLED, "open connections are not synced yet".to_owned()));
         let outdated = outdated(*self.sources.replica.borrow());
         let outdated =
             state.rules.vips.keys().filter_map(|vip| outdated.map(|(fitness, why)| (vip.clone(), fitness, why.to_owned())));
         let probes = self.sources.vip_probes.borrow();
         let of_probes = probes.suspicions.iter().filter(|(_, suspicion)| suspicion.yields).map(|(vip, suspicion)| {
-            (vip.clone(), suspicion.fitness(), format!("service {} failed through it", suspicion.service))
+            (vip.clone(), suspicion.fitness(), format!("service {} fails through this director", suspicion.service))
         });
         of_kernel.chain(of_probes).chain(of_tracks).chain(unfilled).chain(outdated).collect()
     }
 }
 
-/// A director with old rules holds a VIP only where no other one can.
+/// A director with an outdated configuration holds a VIP only as a last resort.
 fn outdated(replica: Replica) -> Option<(Fitness, &'static str)> {
     if replica.removed {
-        Some((Fitness::NONE, "it was removed from the cluster"))
+        Some((Fitness::NONE, "removed from the cluster"))
     } else {
         (replica.facts.behind || replica.facts.differs)
-            .then_some((Fitness::LAST_RESORT, "its copy of the cluster's state is out of date"))
+            .then_some((Fitness::LAST_RESORT, "its copy of the cluster state is out of date"))
     }
 }
 
 impl Told {
-    /// Tells how fit this director is, and whether it is ready to hold VIPs. Before it is known, what an earlier worker said stands. Fitness comes first: the
-    /// guard takes this director for well where it has heard nothing else, and what it may have as soon as it is ready.
+    /// Sends fitness and readiness. Until they are known, the previous worker's values remain in
+    /// force. Fitness goes first: the guard assumes full fitness by default, and may take VIPs as
+    /// soon as it is ready.
     pub(super) fn standing(
         &mut self,
         guard: &GuardHandle,
@@ -128,10 +132,10 @@ impl Told {
         let (now, told) = (fitness(less_fit), self.less_fit.as_ref().map(fitness));
         let before = |vip: &VipName| told.as_ref().and_then(|told| told.get(vip)).copied().unwrap_or(Fitness::WELL);
         for (vip, less) in less_fit.iter().filter(|(vip, less)| before(vip) != less.fitness) {
-            tracing::warn!(%vip, from = %before(vip), to = %less.fitness, why = less.why, "fitness to hold a vip changed");
+            tracing::warn!(%vip, from = %before(vip), to = %less.fitness, why = less.why, "director is degraded for a VIP group");
         }
         for (vip, from) in told.iter().flatten().filter(|(vip, _)| !less_fit.contains_key(vip)) {
-            tracing::info!(%vip, %from, to = %Fitness::WELL, "fitness to hold a vip changed");
+            tracing::info!(%vip, %from, to = %Fitness::WELL, "director is no longer degraded for a VIP group");
         }
         if told.as_ref() != Some(&now) {
             guard.fitness(now)?;
@@ -157,7 +161,7 @@ mod tests {
     use tokio::net::UnixStream;
 
     #[tokio::test]
-    async fn a_director_that_comes_back_is_known_to_be_less_fit_before_it_may_take_a_vip() {
+    async fn fitness_is_sent_before_readiness() {
         let (worker, guard) = StdUnixStream::pair().unwrap();
         guard.set_nonblocking(true).unwrap();
         let (channel, mut guard) =

@@ -1,4 +1,4 @@
-//! What a director goes by while nobody can commit what observers find.
+//! Computes local verdicts while no Raft leader can commit them.
 
 use super::FanOut;
 use crate::{
@@ -9,7 +9,8 @@ use crate::{
 use std::sync::Arc;
 
 impl FanOut {
-    /// The verdicts that stand in for committed ones; `None` where those count. `known`: the former answer, if nothing has changed that it rests on.
+    /// Returns the verdicts that replace the committed ones, or `None` while those apply. `known`
+    /// is the previous result, if its inputs are unchanged.
     pub(super) async fn heard_verdicts(
         &mut self,
         state: &Arc<ClusterState>,
@@ -23,8 +24,8 @@ impl FanOut {
             return None;
         }
         match (was_alone, self.leaderless.is_alone()) {
-            (false, true) => tracing::warn!("no leader for a while, this director goes by what the observers find that it hears"),
-            (true, false) => tracing::info!("there is a leader again, this director goes by committed verdicts"),
+            (false, true) => tracing::warn!("no Raft leader: this director now decides server health from the checkers it can reach"),
+            (true, false) => tracing::info!("Raft leader is back: this director uses the cluster's health state again"),
             (true, true) | (false, false) => {}
         }
         if !self.leaderless.is_alone() {

@@ -1,4 +1,4 @@
-//! Which interfaces of VIP groups this director lacks.
+//! Finds the VIP groups' interfaces that this director lacks.
 
 use crate::{
     agent::projections,
@@ -9,7 +9,8 @@ use crate::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What this director calls the interfaces that VIP groups go on, and which of these interfaces it does not have. Nothing on other nodes.
+/// Returns the local names of the VIP groups' interfaces, and those that are missing. Both are
+/// empty on other nodes.
 pub(super) fn interfaces(state: &ClusterState, config: &AgentConfig) -> (BTreeMap<String, String>, BTreeSet<String>) {
     if !state.is_director(&config.node) {
         return Default::default();
@@ -20,7 +21,7 @@ pub(super) fn interfaces(state: &ClusterState, config: &AgentConfig) -> (BTreeMa
     (interfaces, absent)
 }
 
-/// What this director calls the interfaces whose VIPs have an Ethernet address of their own, as far as it has them.
+/// The local names of the existing interfaces that carry a virtual MAC.
 pub(super) fn below_virtual_macs(state: &ClusterState, config: &AgentConfig) -> BTreeSet<String> {
     let mut groups = state.rules.vips.values().filter(|group| group.virtual_mac().is_some()).peekable();
     if groups.peek().is_none() {
@@ -31,7 +32,7 @@ pub(super) fn below_virtual_macs(state: &ClusterState, config: &AgentConfig) -> 
     below.filter(|interface| !absent.contains(*interface)).cloned().collect()
 }
 
-/// What keeps this director from holding groups, for people.
+/// The interface problems that keep this director from holding groups.
 pub fn interface_problems(state: &ClusterState, config: &AgentConfig) -> Vec<LocalProblem> {
     let (interfaces, absent) = interfaces(state, config);
     let own = state.rules.vips.values().filter(|group| group.preference.allows(&config.node));

@@ -1,4 +1,4 @@
-//! By which numbering this node says what it finds up.
+//! Maintains the target index for this node's bitmap of healthy servers.
 
 use super::FanOut;
 use crate::{
@@ -9,15 +9,17 @@ use crate::{
 };
 use std::sync::Arc;
 
-/// Where fewer servers are checked, all that is found is told in words: that costs little, and people see how long servers have been up, and how fast they answer.
+/// Below this many targets, all results are gossiped in full. That is cheap, and shows operators
+/// each server's uptime and response time.
 const FEWEST: usize = 1000;
 
 impl FanOut {
-    /// Takes in the rules, once there are any. Returns whether this node says by another numbering now what it finds up.
+    /// Indexes the configuration once it is loaded. Returns true if this node switched to another
+    /// index.
     pub(super) async fn renumber(&mut self, loaded: bool, state: &Arc<ClusterState>, now: BootInstant) -> bool {
         if loaded && !self.numberings.is_of(state.revision) {
             let rules = state.rules.clone();
-            // Of thousands of servers it takes long enough to hold up other tasks.
+            // With thousands of servers this takes long enough to stall other tasks.
             let numbered = blocking(move || numbering(&rules)).await;
             self.numberings.note(state.revision, numbered, now);
         }
@@ -27,7 +29,7 @@ impl FanOut {
     }
 }
 
-/// That of these rules; without any targets where they are few.
+/// The index of this configuration; empty if it has few targets.
 fn numbering(rules: &RuleSet) -> Numbering {
     Some(Numbering::of(rules)).filter(|all| all.len() >= FEWEST).unwrap_or_default()
 }
@@ -41,7 +43,7 @@ mod tests {
     };
 
     #[test]
-    fn few_servers_are_told_of_in_words() {
+    fn small_configurations_use_no_bitmap() {
         let of = |count: usize| {
             let mut rules = web();
             let servers = (0..count).map(|n| RealServer { name: name(&format!("s{n}")), ..server(9) });

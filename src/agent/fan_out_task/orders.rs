@@ -1,4 +1,4 @@
-//! What the guard is told of the cluster: who may speak, and which VIP groups there are.
+//! Sends the peer keys and the VIP groups to the guard.
 
 use super::{FanOut, interfaces};
 use crate::{
@@ -9,23 +9,23 @@ use crate::{
 use std::sync::Arc;
 
 impl FanOut {
-    /// What there is to hold. A director that lacks an interface says so when that changes.
+    /// The VIP groups for the guard. Logs interfaces that disappear or return.
     pub(super) fn groups(&mut self, state: &ClusterState) -> Vec<GroupOrder> {
         let (interfaces, absent) = interfaces(state, &self.config);
         for interface in absent.difference(&self.told.absent) {
-            tracing::warn!(node = %self.config.node, interface, "no such interface here: its vip groups are left to other directors until it appears");
+            tracing::warn!(node = %self.config.node, interface, "interface is missing: other directors serve its VIP groups until it appears");
         }
         for interface in self.told.absent.difference(&absent) {
-            tracing::info!(node = %self.config.node, interface, "interface is not missed any more");
+            tracing::info!(node = %self.config.node, interface, "interface is no longer missing");
         }
         let groups = projections::guard_orders(state, &self.config.node, &interfaces, &absent);
         self.told.absent = absent;
         groups
     }
 
-    /// Before there is a key nobody can be heard anyway.
+    /// Sends nothing until there is a key, since no datagram could be authenticated anyway.
     pub(super) fn tell_guard_who_speaks(&mut self, speakers: &Arc<PeerKeys>) -> Result<(), GuardGone> {
-        // What else is in there concerns gossip alone.
+        // The other fields concern only gossip.
         let is_known = |told: &Arc<PeerKeys>| told.keyring == speakers.keyring && told.members == speakers.members;
         if speakers.keyring.keys.is_empty() || self.told.speakers.as_ref().is_some_and(is_known) {
             return Ok(());
@@ -35,7 +35,7 @@ impl FanOut {
         Ok(())
     }
 
-    /// Says nothing before the state is whole: an empty rule set would give VIPs away.
+    /// Sends nothing until the state is loaded: an empty configuration would release the VIPs.
     pub(super) fn tell_groups(&mut self, loaded: bool, groups: &Arc<Vec<GroupOrder>>) -> Result<(), GuardGone> {
         let (findings, ownership) = (self.sources.tracks.borrow().clone(), self.sources.ownership.borrow());
         let weighed = self.told.weighed.as_ref();

@@ -1,13 +1,14 @@
-//! Whether this director is ready to hold VIPs, as its guard is told.
+//! Decides whether this director is ready to hold VIPs.
 
 use super::{FanOut, PATIENCE};
 use crate::{agent::projections, gossip::ClusterView, reconcile::ReconcileReport, rules::ClusterState};
 use tokio::time::Instant;
 
 impl FanOut {
-    /// What the guard is told of readiness, if anything. A director that begins to leave VIPs to a better informed one says so.
+    /// The readiness to send to the guard, if known. Logs when this director yields to a better
+    /// informed one.
     pub(super) fn readiness(&mut self, state: &ClusterState, view: &ClusterView, report: &ReconcileReport) -> Option<bool> {
-        // A worker that has not been through the kernel yet says nothing: its predecessor's word stands.
+        // Until this worker has reconciled once, the previous worker's readiness remains in force.
         let in_kernel = (report.applied_revision > 0 || report.ready).then_some(report.ready);
         if report.informed || !report.ready {
             self.uninformed_since = None;
@@ -19,7 +20,7 @@ impl FanOut {
         let ready = in_kernel.and_then(|in_kernel| projections::readiness(in_kernel, waited, others_know));
         if ready == Some(false) && self.told.ready == Some(true) && report.ready {
             tracing::warn!(
-                "this director knows of no server whether it takes traffic, another one does: it is not ready to hold vips"
+                "not ready to hold VIPs: waiting for the first health check results, which another director already has"
             );
         }
         ready

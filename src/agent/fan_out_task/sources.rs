@@ -1,4 +1,4 @@
-//! The inputs of the fan-out, and which of them have changed.
+//! The inputs of the fan-out, and their change detection.
 
 use crate::{
     agent::{hearings::Hearings, replica_task::Replica},
@@ -19,51 +19,44 @@ use tokio::sync::watch;
 
 /// The outputs of the other tasks.
 pub struct Sources {
-    /// The replicated state.
     pub state: watch::Receiver<Arc<ClusterState>>,
-    /// Raft's own state.
     pub raft: watch::Receiver<RaftView>,
-    /// The gossip view.
     pub view: watch::Receiver<Arc<ClusterView>>,
     /// This node's health check results.
     pub own: watch::Receiver<Arc<BTreeMap<Target, Observation>>>,
     /// The state of the servers on this machine.
     pub own_services: watch::Receiver<OwnWords>,
-    /// Its probes start late.
+    /// True while this node's probes start late.
     pub runs_late: watch::Receiver<bool>,
-    /// The VIP groups that this node's guard holds.
     pub ownership: watch::Receiver<Ownership>,
-    /// The groups that its kernel prevents it from taking.
+    /// The groups that local problems keep this node from taking.
     pub refused: watch::Receiver<Obstacles>,
-    /// Its interfaces and addresses; `None` before they were looked at.
+    /// This node's interfaces and addresses; `None` before the first poll.
     pub network: watch::Receiver<Option<NodeNetwork>>,
-    /// Its Ethernet addresses, and whom neighbours take for the holders of VIPs.
+    /// This node's MAC addresses, and the MACs that answer for VIPs.
     pub neighbours: watch::Receiver<Arc<NeighbourReport>>,
-    /// The last result of reconciling.
     pub report: watch::Receiver<ReconcileReport>,
-    /// Its failing tracks.
+    /// The failing tracks.
     pub tracks: watch::Receiver<Arc<TrackFindings>>,
-    /// The hearings up to which it knows the connections that other directors had before.
+    /// The sync restarts up to which other directors' connections have been copied.
     pub refilled: watch::Receiver<Hearings>,
     /// The groups that an administrator has moved away from this director.
     pub moved_off: watch::Receiver<BTreeSet<VipName>>,
     /// This node's keys and certificates.
     pub holds: watch::Receiver<KeyInventory>,
-    /// Whether its replica of the state is current.
+    /// Whether this node's replica of the state is current.
     pub replica: watch::Receiver<Replica>,
-    /// Its part in probing services through their VIPs.
+    /// This node's results of probing services through their VIPs.
     pub vip_probes: watch::Receiver<VipProbeReport>,
-    /// The problems that its tasks have found.
+    /// The problems that local tasks have posted.
     pub conditions: watch::Receiver<LocalConditions>,
-    /// An administrator has taken this node out of service.
+    /// True while an administrator has withdrawn this node.
     pub withdrawn: watch::Receiver<bool>,
 }
 
 /// The inputs that have changed.
 pub(super) struct News {
-    /// The replicated state.
     pub(super) state: bool,
-    /// The gossip view.
     pub(super) view: bool,
     /// Any other input of this node's gossiped state.
     pub(super) word: bool,

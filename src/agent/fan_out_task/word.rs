@@ -1,4 +1,4 @@
-//! What this node says of itself, put together from what its tasks say.
+//! Assembles this node's gossiped state from the output of its tasks.
 
 use super::FanOut;
 use crate::{
@@ -15,7 +15,6 @@ use crate::{
 use std::collections::BTreeMap;
 
 impl FanOut {
-    /// What this node says of itself.
     pub(super) fn word(
         &mut self,
         roles: &Roles,
@@ -56,7 +55,7 @@ impl FanOut {
         }
     }
 
-    /// Whether what this node observes counts. Returns whether that has changed.
+    /// Decides whether this node abstains from voting servers down. Returns true if that changed.
     pub(super) fn judge_vote(
         &mut self,
         heard: &ObserverReports<'_>,
@@ -72,9 +71,9 @@ impl FanOut {
         match self.vote.lost() {
             lost if lost == former => {}
             Some(why) => {
-                tracing::warn!(why, "that this node finds real servers down is no vote, others observe them in its place")
+                tracing::warn!(why, "this node abstains from voting servers down; other checkers replace it")
             }
-            None => tracing::info!("that this node finds real servers down is a vote again"),
+            None => tracing::info!("this node votes on server health again"),
         }
         has_changed
     }

@@ -1,11 +1,11 @@
-//! When a fitness falls, and when it rises again.
+//! Tests of when fitness falls and rises.
 
 use super::*;
 use crate::rules::fixture::{cluster, name};
 
 const START: Duration = Duration::from_secs(100);
 
-/// A director of the profile `lan`, whose news take 200 ms and an alarm's 100 to come back.
+/// A director with the `lan` profile: 200 ms of gossip round trip plus 100 ms for the peer's probe.
 struct World {
     fitness: OwnFitness,
     state: ClusterState,
@@ -26,12 +26,12 @@ impl World {
         Self { fitness, state: cluster(), lost, down, against, hears_others: true }
     }
 
-    /// From now on so many of three servers of `http` are reached.
+    /// Sets how many of the three servers of `http` are reachable.
     fn reaches(&mut self, reached: usize) {
         self.lost = if reached < 2 { [(name("http"), LostPool { reached, servers: 3 })].into() } else { BTreeMap::new() };
     }
 
-    /// What is told of the group at that time.
+    /// Steps to the given time and returns the reported fitness.
     fn told(&mut self, ms: u64) -> Option<(u16, String)> {
         let down = self.down.iter().chain(self.lost.keys()).cloned().collect();
         let (state, lost, hears_others) = (&self.state, &self.lost, self.hears_others);
@@ -55,7 +55,7 @@ fn less(fitness: u16, why: &str) -> Option<(u16, String)> {
 }
 
 #[test]
-fn a_lost_pool_is_kept_at_once_and_lowers_the_fitness_when_others_had_the_time_to_find_it_down_too() {
+fn lost_pool_lowers_fitness_after_settling() {
     let mut world = World::new();
     assert_eq!((world.told(0), world.keeps(), world.deadline_ms()), (None, 0, Some(5000)));
     world.reaches(1);
@@ -63,14 +63,14 @@ fn a_lost_pool_is_kept_at_once_and_lowers_the_fitness_when_others_had_the_time_t
     assert_eq!(world.told(1299), None);
     assert_eq!((world.told(1300), world.keeps(), world.deadline_ms()), (less(333, "reaches 1 of 3 servers of http"), 1, None));
     world.reaches(0);
-    assert_eq!(world.told(1301), less(1, "reaches 0 of 3 servers of http"), "it falls at once from then on");
+    assert_eq!(world.told(1301), less(1, "reaches 0 of 3 servers of http"), "once settled, it falls immediately");
 }
 
 #[test]
-fn servers_that_the_others_miss_a_moment_later_are_no_reason() {
+fn failure_confirmed_by_peers_does_not_lower_fitness() {
     let mut world = World::new();
     world.reaches(0);
-    assert_eq!((world.told(1000), world.keeps()), (None, 1), "they are down, or this director is blind");
+    assert_eq!((world.told(1000), world.keeps()), (None, 1), "either the servers or this director's path failed");
     world.reaches(3);
     assert_eq!((world.told(1200), world.keeps(), world.deadline_ms()), (None, 0, Some(5000)));
     world.reaches(0);
@@ -78,30 +78,30 @@ fn servers_that_the_others_miss_a_moment_later_are_no_reason() {
 }
 
 #[test]
-fn who_is_the_last_to_find_servers_up_again_is_not_blind() {
+fn noticing_a_recovery_last_is_not_a_path_fault() {
     let mut world = World::new();
     world.down = [name("http")].into();
-    assert_eq!((world.told(1000), world.keeps()), (None, 0), "they are down for all");
+    assert_eq!((world.told(1000), world.keeps()), (None, 0), "all observers find them down");
     world.reaches(0);
     assert_eq!((world.told(9000), world.keeps(), world.deadline_ms()), (None, 1, Some(10_300)), "others find them up");
     assert_eq!(world.told(10_299), None);
-    assert_eq!(world.told(10_300), less(1, "reaches 0 of 3 servers of http"), "an interval of the check later it should, too");
+    assert_eq!(world.told(10_300), less(1, "reaches 0 of 3 servers of http"), "one check interval later it should have noticed too");
 }
 
 #[test]
-fn who_asked_before_its_network_was_there_is_not_blind() {
+fn probing_before_network_is_up_is_not_a_path_fault() {
     let mut world = World::new();
     (world.hears_others, world.down) = (false, [name("http")].into());
     world.told(1000);
     world.hears_others = true;
     world.reaches(0);
-    assert_eq!((world.told(1100), world.deadline_ms()), (None, Some(2400)), "it asks again within an interval of the check");
+    assert_eq!((world.told(1100), world.deadline_ms()), (None, Some(2400)), "it probes again within one check interval");
     world.reaches(3);
     assert_eq!((world.told(2000), world.keeps()), (None, 0));
 }
 
 #[test]
-fn it_rises_after_a_steady_time_to_the_worst_in_it() {
+fn fitness_rises_to_worst_value_of_the_delay() {
     let mut world = World::new();
     world.reaches(0);
     world.told(0);
@@ -121,7 +121,7 @@ fn it_rises_after_a_steady_time_to_the_worst_in_it() {
 }
 
 #[test]
-fn a_fault_that_comes_and_goes_does_not_let_it_rise() {
+fn flapping_fault_keeps_fitness_low() {
     let mut world = World::new();
     world.reaches(0);
     world.told(0);
@@ -134,7 +134,7 @@ fn a_fault_that_comes_and_goes_does_not_let_it_rise() {
 }
 
 #[test]
-fn the_worst_reason_counts_and_all_are_told() {
+fn worst_penalty_counts_and_all_are_listed() {
     let mut world = World::new();
     world.against = vec![
         (name("front"), Fitness(500), "half".to_owned()),
@@ -146,14 +146,14 @@ fn the_worst_reason_counts_and_all_are_told() {
     world.against.remove(1);
     assert_eq!(world.told(1000), less(1, "disk; half; more"));
     assert_eq!(world.told(6000), less(500, "half; more"));
-    // A group that is gone from the rules is not told of.
+    // A group removed from the configuration is no longer reported.
     world.against.clear();
     world.state.rules.vips.clear();
     assert_eq!((world.told(6001), world.deadline_ms()), (None, None));
 }
 
 #[test]
-fn a_worker_that_has_just_started_says_nothing_good_before_it_can_know() {
+fn new_worker_delays_reporting_full_fitness() {
     let mut world = World::new();
     let told = |world: &mut World, ms| {
         world.told(ms);

@@ -35,9 +35,9 @@ const PREPARE_WITHIN: Duration = Duration::from_millis(2500);
 const QUICK_LISTING: Duration = Duration::from_millis(600);
 /// Kernels before Linux 6.13 take half a minute to list a hundred thousand connections.
 const WHOLE_LISTING: Duration = Duration::from_secs(90);
-/// A former holder that does not answer within this time is taken for dead.
+/// A former holder that does not respond within this time is considered dead.
 const PING_WITHIN: Duration = Duration::from_secs(2);
-/// The former holder forwards for 100 ms after it has let go, and may accept connections meanwhile.
+/// The former holder keeps forwarding for 100 ms after the release, and may accept connections.
 const FORWARDS_ON_FOR: Duration = Duration::from_millis(120);
 /// A director that is a real server too adds or removes its services within this time.
 const SERVICES_WITHIN: Duration = Duration::from_millis(500);
@@ -52,7 +52,7 @@ pub struct Handovers {
     pub view: watch::Receiver<Arc<ClusterView>>,
     pub report: watch::Receiver<ReconcileReport>,
     pub(super) transits: watch::Sender<Transits>,
-    /// See [`ReconcileInputs::in_transit`](crate::reconcile::ReconcileInputs::in_transit).
+    /// The groups whose services the reconciler must keep in IPVS during a move.
     pub in_transit: watch::Sender<Groups>,
     /// Whether this director announces itself on the sync network.
     pub sends_beacons: watch::Sender<bool>,
@@ -71,7 +71,8 @@ impl Handovers {
         Self { me, raft, view, report, transits, in_transit, sends_beacons, ipvs }
     }
 
-    /// Has `to` copy the connections of groups that `from` holds. A failure does not stop the move.
+    /// Makes `to` copy the connections of groups that `from` holds. A failure does not stop the
+    /// move.
     pub async fn prepare(&self, from: &NodeName, to: &NodeName, groups: Groups) {
         if of_groups(&self.state(), &groups).next().is_none() {
             return;
@@ -84,7 +85,7 @@ impl Handovers {
         }
     }
 
-    /// Prepares all directors that may succeed `holder`, for a move whose destination is open.
+    /// Prepares every director that may succeed `holder`, for a move with no fixed destination.
     pub async fn prepare_successors(&self, holder: &NodeName) {
         let (state, view) = (self.state(), self.view.borrow().clone());
         let held: Groups = state.rules.vips.keys().filter(|group| view.holds(holder, group)).cloned().collect();
@@ -99,7 +100,8 @@ impl Handovers {
         if has_successors {
             let _ = timeout(RELIEVED_WITHIN, self.transits.subscribe().wait_for(Transits::is_relieved)).await;
         }
-        // Invariant 9 must hold once the worker and its nftables rules are gone.
+        // Once the worker and its nftables rules are gone, a standby that is also a real server
+        // must not have these services in IPVS.
         self.transits.send_modify(|transits| transits.collected(&served));
         let state = self.state();
         let is_gone = |report: &ReconcileReport| {
@@ -157,7 +159,7 @@ impl Handovers {
         // Both arms are cancel-safe. After a failover, clients should get their resets soon.
         let is_current = tokio::select! {
             answer = self.ping(from) => answer?.is_some(),
-            true = is_gone => return Err("it is not reachable".to_owned()),
+            true = is_gone => return Err("unreachable".to_owned()),
         };
         let mut filled = Filled::default();
         for (extent, not_before) in [(Extent::Quick, Instant::now()), (Extent::Final, quiet_at)] {
@@ -176,7 +178,7 @@ impl Handovers {
         self.take_in(&groups, self.table(from, &groups, Extent::Whole).await?, Intake::Refill).await
     }
 
-    /// `None` from an older agent. An error means that the director does not answer at all.
+    /// Returns `None` for an older agent, and an error if the director does not respond at all.
     async fn ping(&self, node: &NodeName) -> Result<Option<HandoverAnswer>, String> {
         match self.try_call(node, &Handover::Ping, PING_WITHIN).await? {
             Ok(answer) => answer.map(Some),
@@ -194,7 +196,7 @@ impl Handovers {
         let request = Handover::Table { groups: groups.clone(), extent };
         match self.call(from, &request, WHOLE_LISTING + PREPARE_WITHIN).await? {
             HandoverAnswer::Table(packed) => unpack(packed).await,
-            HandoverAnswer::Running { .. } | HandoverAnswer::Prepared => Err("it answered another request".to_owned()),
+            HandoverAnswer::Running { .. } | HandoverAnswer::Prepared => Err("unexpected response".to_owned()),
         }
     }
 
@@ -216,7 +218,7 @@ impl Handovers {
         self.ipvs.lock().await.take_in(connections, intake).await.map_err(|error| with_sources(&error))
     }
 
-    /// IPVS takes in no connection of a service that it lacks.
+    /// Waits for the groups' services, since IPVS ignores connections of a service that it lacks.
     async fn services_in_place(&self, groups: &Groups) {
         let state = self.state();
         let are_there = |report: &ReconcileReport| {
@@ -240,8 +242,8 @@ impl Handovers {
         asked: &Q,
         within: Duration,
     ) -> Result<Result<Q::Answer, CallError>, String> {
-        let id = self.state().nodes.get(node).map(|record| record.id).ok_or("it is no member")?;
-        let addr = self.raft.directory().address_of(id).ok_or("its address is not known here")?;
+        let id = self.state().nodes.get(node).map(|record| record.id).ok_or("not a cluster member")?;
+        let addr = self.raft.directory().address_of(id).ok_or("address unknown")?;
         Ok(self.raft.peers().call(Some(id), addr, asked, within).await)
     }
 

@@ -1,4 +1,4 @@
-//! Keeps the handover rules in nftables, and reports a kernel that refuses them.
+//! Maintains the handover rules in nftables, and reports a kernel that rejects them.
 
 use crate::{
     base::errors::with_sources,
@@ -16,7 +16,7 @@ pub(super) struct Filter {
 }
 
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("the handover rules are not in nftables, so connections that open during a move may be reset: {0}")]
+#[error("cannot install the handover rules in nftables, so connections opened during a move may be reset: {0}")]
 struct RulesRefused(String);
 
 impl Filter {
@@ -32,7 +32,7 @@ impl Filter {
             (result, self.table, self.rules) = blocking(move || (table.set(&rules), table, rules)).await;
             let refused = result.err().map(|error| RulesRefused(with_sources(&error)));
             if let Some(RulesRefused(error)) = refused.as_ref().filter(|_| !self.has_failed) {
-                tracing::warn!(error, "no handover rules in nftables: connections opened during a move may be reset");
+                tracing::warn!(error, "cannot install the handover rules in nftables: connections opened during a move may be reset");
             }
             self.has_failed = refused.is_some();
             self.conditions.set("handover rules", refused);

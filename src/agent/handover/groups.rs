@@ -1,4 +1,4 @@
-//! Derives from the cluster's rules how the connections of VIP groups are protected. Pure.
+//! Derives the nftables rules that protect the connections of VIP groups during a move.
 
 use super::transits::Groups;
 use crate::{

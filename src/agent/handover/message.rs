@@ -1,4 +1,4 @@
-//! The requests that directors send each other about connections.
+//! The RPCs that directors exchange about connections.
 
 use crate::{
     model::{NodeName, VipName},
@@ -8,8 +8,8 @@ use crate::{
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// Agents below level 3 close the connection at this topic. Callers then fall back to
-/// [`Question`](crate::verify::Question) or do without, so it needs no finished upgrade.
+/// Agents below level 3 close the connection on this method. Callers then fall back to the older
+/// machine queries or do without, so it works before an upgrade is finished.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Handover {
     /// Answered at once, with [`HandoverAnswer::Running`].

@@ -83,7 +83,7 @@ pub async fn run(
     }
 }
 
-/// Has the other directors copy the connections before a stopping guard gives its VIPs up.
+/// Makes the other directors copy the connections before a stopping guard releases its VIPs.
 pub async fn before_stop(
     handovers: Handovers,
     about_to_stop: CancellationToken,
@@ -93,7 +93,7 @@ pub async fn before_stop(
     let prepare = async {
         about_to_stop.cancelled().await;
         handovers.prepare_successors(&handovers.me).await;
-        // A guard that is gone waits for nothing.
+        // If the guard is gone, it is not waiting for this.
         let _ = guard.may_stop();
     };
     shutdown.run_until_cancelled(prepare).await;
@@ -114,7 +114,7 @@ pub async fn after_stop(handovers: &Handovers, data_dir: &Path) {
     };
     error
         .into_iter()
-        .for_each(|error| tracing::warn!(error, "IPVS may send packets back to the holder while the agent is stopped"));
+        .for_each(|error| tracing::warn!(error, "IPVS may send packets back to the active director while the agent is stopped"));
 }
 
 /// The groups with services that are held here, and those that are known not to be.
@@ -137,7 +137,7 @@ fn step(handovers: &Handovers, held: Groups, (state, view): (&ClusterState, &Clu
 async fn copy(handovers: Handovers, from: NodeName, groups: Groups) {
     match handovers.copy_after(&from, &groups).await {
         Ok(Filled { known, missing }) => tracing::info!(%from, known, missing, "copied connections after a move"),
-        Err(why) => tracing::info!(%from, why, "the former holder's connections were not copied"),
+        Err(why) => tracing::info!(%from, why, "could not copy connections from the previous active director"),
     }
     handovers.transits.send_modify(|transits| transits.arrived(&groups));
 }
@@ -148,7 +148,7 @@ async fn stop_private_daemon() {
     }
 }
 
-/// [`Forwarded`] looks at every server, so it is kept until rules or members change.
+/// Caches [`Forwarded`], which scans every server, until the configuration or membership changes.
 #[derive(Default)]
 struct CachedGroups(Option<Arc<ClusterState>>, Forwarded);
 

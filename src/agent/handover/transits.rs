@@ -1,4 +1,4 @@
-//! Tracks the VIP groups that are moving to or from this director. Pure.
+//! Tracks the VIP groups that are moving to or from this director.
 
 use crate::{
     clock::BootInstant,

@@ -18,11 +18,11 @@ use tokio_util::sync::CancellationToken;
 
 /// The shortest pause between two evaluations.
 const DEBOUNCE: Duration = Duration::from_millis(250);
-/// An evaluation walks all servers. A pause of this many times its cost keeps the task at 2% of a
+/// An evaluation walks all servers. Pausing for this multiple of its cost keeps the task at 2% of a
 /// processor, up to [`LONGEST_PAUSE`].
 const PAUSE_PER_COST: u32 = 50;
 const LONGEST_PAUSE: Duration = Duration::from_secs(10);
-/// Some conditions start without any change of input, such as a certificate that ends soon.
+/// Some conditions start without any input changing, such as an expiring certificate.
 const IDLE: Duration = Duration::from_secs(60);
 
 /// Runs until `shutdown`, and publishes the conditions on `out` once the rules are loaded.
@@ -41,7 +41,7 @@ pub async fn run(member: Arc<Member>, out: watch::Sender<Option<Vec<Condition>>>
                 let Condition { code, subject, message, fix, .. } = &change.condition;
                 match change.kind {
                     EventKind::ConditionRaised => tracing::warn!(code, subject, what = message, fix, "critical condition"),
-                    _ => tracing::info!(code, subject, "critical condition has ended"),
+                    _ => tracing::info!(code, subject, "critical condition cleared"),
                 }
                 member.machine.events.add(change.event(&member.config.node, now));
             }
@@ -73,7 +73,7 @@ impl Changes {
         Self(cluster.into_iter().chain(local).collect())
     }
 
-    /// Waits until any has changed, and marks all as seen. Cancel-safe.
+    /// Waits until any input has changed, and marks all as seen. Cancel-safe.
     async fn next(&mut self) {
         poll_fn(|context| {
             let changed =

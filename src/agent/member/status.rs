@@ -14,7 +14,7 @@ use crate::{
 use std::sync::{Arc, PoisonError};
 
 impl Member {
-    /// All that this node knows.
+    /// The full status, optionally limited to one service.
     pub fn status(&self, service: Option<&ServiceName>) -> Status {
         self.dated(service, status::status)
     }
@@ -30,7 +30,7 @@ impl Member {
         notes.iter().map(|note| Condition::new(note, &self.config.node, now).to_string()).collect()
     }
 
-    /// Calls `look` with everything from which a status is made.
+    /// Calls the closure with the inputs from which a status is built.
     pub fn look<T>(&self, service: Option<&ServiceName>, look: impl FnOnce(&StatusInput<'_>) -> T) -> T {
         // Cloned, because a borrow would block the tasks that send new values.
         let (state, view, own) = (self.state(), self.view(), self.own.borrow().clone());
@@ -53,7 +53,7 @@ impl Member {
         })
     }
 
-    /// Makes a status, and keeps the start times of its conditions for the next one.
+    /// Builds a status, and keeps the start times of its conditions for the next one.
     fn dated(&self, service: Option<&ServiceName>, make: fn(&StatusInput<'_>) -> Status) -> Status {
         self.post_own_problems();
         let status = self.look(service, make);
@@ -61,7 +61,7 @@ impl Member {
         status
     }
 
-    /// Posts the problems of the guard, and of the tasks that report by a channel of their own.
+    /// Posts the problems of the guard, and of the tasks that report on their own channels.
     fn post_own_problems(&self) {
         let board = &self.machine.conditions;
         board.set("guard", self.seen_by_guard.borrow().iter().cloned());

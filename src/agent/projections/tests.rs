@@ -1,4 +1,4 @@
-//! Who may hold which VIP, whom gossip asks, who is alive.
+//! Tests of candidate order, interfaces, readiness and withdrawal.
 
 use super::*;
 use crate::{
@@ -11,7 +11,7 @@ use crate::{
     },
 };
 
-/// Directors of these names, in the order in which they joined, and VIP groups of these names.
+/// A cluster with these directors, in join order, and these VIP groups.
 fn directors_and_groups(directors: &[&str], groups: &[&str]) -> ClusterState {
     let mut state = ClusterState::default();
     for (number, director) in (1..).zip(directors) {
@@ -23,21 +23,21 @@ fn directors_and_groups(directors: &[&str], groups: &[&str]) -> ClusterState {
     state
 }
 
-/// `group: candidates` for each order.
+/// One `group: candidates` line per group.
 fn orders(state: &ClusterState) -> Vec<String> {
     let line = |order: GroupOrder| format!("{}: {:?}", order.group.name, order.candidates);
     guard_orders(state, &name("r1"), &BTreeMap::new(), &BTreeSet::new()).into_iter().map(line).collect()
 }
 
 #[test]
-fn each_group_begins_at_another_director() {
+fn groups_start_at_different_directors() {
     let state = directors_and_groups(&["d1", "d2", "d3"], &["a", "b", "c", "d"]);
     assert_eq!(orders(&state), ["a: [n1, n2, n3]", "b: [n2, n3, n1]", "c: [n3, n1, n2]", "d: [n1, n2, n3]"]);
     assert_eq!(orders(&directors_and_groups(&["d1"], &["a", "b"])), ["a: [n1]", "b: [n1]"]);
 }
 
 #[test]
-fn groups_that_move_together_begin_at_the_same_director() {
+fn sync_group_starts_at_one_director() {
     let mut state = directors_and_groups(&["d1", "d2"], &["a", "b", "c"]);
     for (group, vrid) in [("b", 1), ("c", 2)] {
         let instance = VrrpInstance { sync: Some(name("pair")), ..VrrpInstance::new(vrid) };
@@ -53,7 +53,7 @@ fn groups_that_move_together_begin_at_the_same_director() {
 }
 
 #[test]
-fn a_track_of_one_group_weighs_on_all_that_move_together_with_it_by_vrrp() {
+fn track_affects_whole_vrrp_sync_group() {
     let mut state = directors_and_groups(&["d1", "d2"], &["a", "b", "c", "d"]);
     for (group, vrid, sync) in [("a", 1, Some(name("pair"))), ("b", 2, Some(name("pair"))), ("c", 3, None)] {
         state.rules.vips.get_mut(&name(group)).unwrap().vrrp = Some(VrrpInstance { sync, ..VrrpInstance::new(vrid) });
@@ -65,7 +65,7 @@ fn a_track_of_one_group_weighs_on_all_that_move_together_with_it_by_vrrp() {
     let (tracks, rules) = (config(lines).tracks, orders.clone());
     weigh(&mut orders, &tracks, &TrackFindings::new(), &Ownership::new());
     assert_eq!(priorities(&orders), [120, 120, 150, 0]);
-    // An earlier worker knew that the track passes.
+    // The previous worker knew that the track passes.
     let master = |group: &str| (name::<VipName>(group), Holding::Master { since_unix_ms: 0, priority: 150, rivals: 0 });
     let ownership: Ownership = ["a", "b"].map(master).into();
     orders = rules.clone();
@@ -78,7 +78,7 @@ fn a_track_of_one_group_weighs_on_all_that_move_together_with_it_by_vrrp() {
 }
 
 #[test]
-fn who_is_in_maintenance_stands_for_no_group_and_the_others_keep_their_order() {
+fn node_in_maintenance_is_no_candidate() {
     let mut state = directors_and_groups(&["d1", "d2", "d3"], &["a", "b"]);
     state.apply(&Command::NodeMaintenance { name: name("d2"), on: true, force: false, at_unix_s: 1 }).unwrap();
     assert_eq!(orders(&state), ["a: [n1, n3]", "b: [n3, n1]"]);
@@ -86,7 +86,7 @@ fn who_is_in_maintenance_stands_for_no_group_and_the_others_keep_their_order() {
 }
 
 #[test]
-fn preferred_directors_come_first_and_others_than_those_that_are_allowed_never() {
+fn prefer_orders_and_only_restricts_candidates() {
     let mut state = directors_and_groups(&["d1", "d2", "d3"], &["a", "b"]);
     let group = state.rules.vips.get_mut(&name("b")).unwrap();
     group.preference.prefer = vec![name("d1"), name("d9")];
@@ -101,34 +101,34 @@ fn preferred_directors_come_first_and_others_than_those_that_are_allowed_never()
 }
 
 #[test]
-fn by_vrrp_too_no_other_director_than_those_that_are_named_takes_part() {
+fn only_restricts_vrrp_priorities() {
     let mut state = directors_and_groups(&["d1", "d2", "d3"], &["a"]);
     let group = state.rules.vips.get_mut(&name("a")).unwrap();
     group.vrrp = Some(VrrpInstance { priorities: [(name("d3"), 100)].into(), ..VrrpInstance::new(1) });
     group.preference.only = [name("d2"), name("d3")].into();
     assert_eq!(orders(&state), ["a: [n2, n3]"]);
     let well = |me| guard_orders(&state, &name(me), &BTreeMap::new(), &BTreeSet::new())[0].priority.well;
-    assert_eq!(["d2", "d3"].map(well), [150, 100], "d1 has no place among them");
+    assert_eq!(["d2", "d3"].map(well), [150, 100], "d1 does not count in the ranking");
 }
 
 #[test]
-fn candidates_go_by_name_so_that_a_new_number_moves_no_vip() {
+fn rejoin_with_new_id_keeps_candidate_order() {
     let mut state = directors_and_groups(&["d2", "d1"], &["a", "b"]);
     assert_eq!(orders(&state), ["a: [n2, n1]", "b: [n1, n2]"]);
-    // d1 comes back with an empty disk.
+    // d1 rejoins with an empty disk.
     state.apply(&joined("d1", 2, Role::Director)).unwrap();
     assert_eq!(orders(&state), ["a: [n5, n1]", "b: [n1, n5]"]);
 }
 
 #[test]
-fn packets_are_taken_by_a_real_server_linger_where_they_are_forwarded_and_stop_elsewhere() {
+fn packet_policy_follows_node_roles() {
     let mut state = cluster();
     let packets = |state: &ClusterState| {
         ["d1", "r1"].map(|node| guard_orders(state, &name(node), &BTreeMap::new(), &BTreeSet::new())[0].packets)
     };
     assert_eq!(packets(&state), [Packets::Forward, Packets::Take]);
     server_of(&mut state.rules, "r2").address = state.nodes[&name("d1")].addr.ip();
-    assert_eq!(packets(&state), [Packets::Stop, Packets::Take], "a director alone has no VIP on lo");
+    assert_eq!(packets(&state), [Packets::Stop, Packets::Take], "a pure director has no VIP on lo");
     state.nodes.get_mut(&name("d1")).unwrap().roles = Roles::new([Role::Director, Role::RealServer]).unwrap();
     assert_eq!(packets(&state), [Packets::Take; 2]);
     let server = server_of(&mut state.rules, "r2");
@@ -139,7 +139,7 @@ fn packets_are_taken_by_a_real_server_linger_where_they_are_forwarded_and_stop_e
 }
 
 #[test]
-fn a_real_server_is_silent_about_the_vips_that_it_has_and_has_none_where_addresses_are_translated() {
+fn arp_is_suppressed_except_under_nat() {
     let mut state = cluster();
     let silent = |state: &ClusterState| {
         ["d1", "r1"].map(|node| guard_orders(state, &name(node), &BTreeMap::new(), &BTreeSet::new())[0].is_silent)
@@ -150,7 +150,7 @@ fn a_real_server_is_silent_about_the_vips_that_it_has_and_has_none_where_address
 }
 
 #[test]
-fn without_a_director_a_group_has_no_candidate() {
+fn no_directors_means_no_candidates() {
     assert_eq!(orders(&directors_and_groups(&[], &["a", "b"])), ["a: []", "b: []"]);
     assert_eq!(orders(&directors_and_groups(&["d1"], &[])), [""; 0]);
 }
@@ -171,21 +171,21 @@ fn groups_on(interfaces: &[&str]) -> ClusterState {
 }
 
 #[test]
-fn interface_means_the_one_vip_network_and_the_table_names_each_of_several() {
+fn interface_and_interfaces_map_to_local_names() {
     let placed = |named: &[&str], lines: &str| {
         let placed = interfaces(&groups_on(named), &config(lines));
         placed.into_values().collect::<Vec<_>>()
     };
     assert_eq!(placed(&["eth0", "eth0"], ""), ["eth0"]);
-    assert_eq!(placed(&["eth0", "eth0"], "interface = \"bond0\"\n"), ["bond0"], "as before there was a table");
-    assert_eq!(placed(&["eth0", "eth1"], "interface = \"bond0\"\n"), ["eth0", "eth1"], "it must not put both on one");
+    assert_eq!(placed(&["eth0", "eth0"], "interface = \"bond0\"\n"), ["bond0"], "`interface` renames the only one");
+    assert_eq!(placed(&["eth0", "eth1"], "interface = \"bond0\"\n"), ["eth0", "eth1"], "both must not map to one interface");
     assert_eq!(placed(&["eth0", "eth1"], "[interfaces]\neth1 = \"ens4\"\n"), ["eth0", "ens4"]);
     let both = "interface = \"bond0\"\n[interfaces]\neth1 = \"ens4\"\n";
     assert_eq!((placed(&["eth0"], both), placed(&["eth1"], both)), (vec!["bond0".to_owned()], vec!["ens4".to_owned()]));
 }
 
 #[test]
-fn an_interface_that_means_nothing_is_said_to() {
+fn ambiguous_interface_is_reported() {
     let said = |named: &[&str], lines: &str| {
         unused_interface(&groups_on(named), &config(lines)).map(|problem| crate::model::Problem::line(&problem))
     };
@@ -197,7 +197,7 @@ fn an_interface_that_means_nothing_is_said_to() {
 }
 
 #[test]
-fn a_director_does_not_stand_for_groups_whose_interface_it_lacks() {
+fn missing_interface_removes_own_candidacy() {
     let (state, here) = (groups_on(&["eth0", "eth1"]), config("[interfaces]\neth1 = \"ens4\"\n"));
     let orders = |absent: &[&str]| {
         let absent = absent.iter().map(|name| (*name).to_owned()).collect();
@@ -210,7 +210,7 @@ fn a_director_does_not_stand_for_groups_whose_interface_it_lacks() {
 }
 
 #[test]
-fn a_group_with_an_address_elsewhere_needs_that_interface_too() {
+fn group_needs_the_interfaces_of_all_addresses() {
     let (mut state, here) = (groups_on(&["eth0"]), config("[interfaces]\neth1 = \"ens4\"\n"));
     let group = state.rules.vips.values_mut().next().unwrap();
     let inner = "10.1.0.1".parse().unwrap();
@@ -223,11 +223,11 @@ fn a_group_with_an_address_elsewhere_needs_that_interface_too() {
     assert_eq!(order(&[]).group.interface_of(inner), "ens4");
     assert_eq!((order(&[]).candidates.len(), order(&["ens4"]).candidates.len()), (2, 1));
     let said = obstacles(&[order(&[])], &name("d1"), &["ens4".to_owned()].into(), Obstacles::new(), None);
-    assert_eq!(said.into_values().collect::<Vec<_>>(), ["no interface ens4"]);
+    assert_eq!(said.into_values().collect::<Vec<_>>(), ["interface ens4 is missing"]);
 }
 
 #[test]
-fn what_is_nearest_to_the_cause_is_said_to_be_in_the_way() {
+fn most_specific_blocker_wins() {
     let state = directors_and_groups(&["d1"], &["a"]);
     let refused = || Obstacles::from([(name("a"), "no permission".to_owned())]);
     let said = |absent: &[&str], refused, ready: Option<bool>, trouble: Option<&str>| {
@@ -237,18 +237,18 @@ fn what_is_nearest_to_the_cause_is_said_to_be_in_the_way() {
         obstacles(&groups, &name("d1"), &absent, refused, unready(ready, &report)).remove(&name("a"))
     };
     assert_eq!(said(&[], Obstacles::new(), Some(true), None), None);
-    assert_eq!(said(&[], Obstacles::new(), None, None).as_deref(), Some("its kernel does not have the rules yet"));
+    assert_eq!(said(&[], Obstacles::new(), None, None).as_deref(), Some("the kernel is not programmed yet"));
     let trouble = said(&[], Obstacles::new(), Some(false), Some("no ip_vs"));
-    assert_eq!(trouble.as_deref(), Some("its kernel is not as the rules want it: no ip_vs"));
+    assert_eq!(trouble.as_deref(), Some("cannot program the kernel: no ip_vs"));
     assert_eq!(said(&[], refused(), Some(false), None).as_deref(), Some("no permission"));
-    assert_eq!(said(&["eth0"], refused(), Some(false), None).as_deref(), Some("no interface eth0"));
-    assert_eq!(said(&["eth9"], Obstacles::new(), Some(true), None), None, "it is another group's");
+    assert_eq!(said(&["eth0"], refused(), Some(false), None).as_deref(), Some("interface eth0 is missing"));
+    assert_eq!(said(&["eth9"], Obstacles::new(), Some(true), None), None, "another group uses that interface");
     let uninformed = ReconcileReport { ready: true, ..ReconcileReport::default() };
-    assert_eq!(unready(Some(false), &uninformed).as_deref(), Some("it knows of no server whether it takes traffic"));
+    assert_eq!(unready(Some(false), &uninformed).as_deref(), Some("waiting for the first health check results"));
 }
 
 #[test]
-fn the_dead_are_not_live_but_what_they_said_is_known() {
+fn unreachable_nodes_keep_their_last_state() {
     let node = |live| {
         let in_place = [(name("front"), Ok(()))].into();
         NodeView { live, in_place, ..NodeView::default() }
@@ -263,7 +263,7 @@ fn the_dead_are_not_live_but_what_they_said_is_known() {
 }
 
 #[test]
-fn a_director_that_knows_of_no_server_leaves_vips_to_one_that_does() {
+fn uninformed_director_yields_to_informed_one() {
     let state = directors_and_groups(&["d1", "d2"], &["a"]);
     let informed = |live, informed| NodeView { live, informed, ..NodeView::default() };
     let known = |node: &str, view: NodeView| {
@@ -274,14 +274,14 @@ fn a_director_that_knows_of_no_server_leaves_vips_to_one_that_does() {
     assert!(!known("d2", informed(true, false)) && !known("d2", informed(false, true)));
     // Only a director could hold it instead.
     assert!(!known("r1", informed(true, true)) && !known("x", informed(true, true)));
-    // It waits for word at first; then it goes by what others have.
+    // It first waits for results, then defers to directors that have them.
     assert_eq!((readiness(true, None, true), readiness(false, None, false)), (Some(true), Some(false)));
     assert_eq!((readiness(true, Some(false), true), readiness(true, Some(false), false)), (None, None));
     assert_eq!((readiness(true, Some(true), true), readiness(true, Some(true), false)), (Some(false), Some(true)));
 }
 
 #[test]
-fn a_withdrawn_node_says_of_every_vip_that_it_has_and_takes_none_of_them() {
+fn withdrawn_node_reports_all_vips_unavailable() {
     let mut state = directors_and_groups(&["d1", "d2"], &["a", "b"]);
     let here = config("");
     let facts = |roles: &[Role]| Facts {
@@ -315,8 +315,8 @@ fn a_withdrawn_node_says_of_every_vip_that_it_has_and_takes_none_of_them() {
     assert!(said.facts.withdrawn && !said.informed);
     let why = || WITHDRAWN.to_owned();
     assert_eq!(said.obstacles, [(name("a"), why()), (name("b"), why())].into());
-    assert_eq!(said.in_place, [(name("gone"), Err(why()))].into(), "what it was ready for, it is not any more");
-    // A real server that was started anew has not been ready for anything.
+    assert_eq!(said.in_place, [(name("gone"), Err(why()))].into(), "it is no longer ready for the VIP");
+    // A restarted real server has not reported any VIP as ready yet.
     state.rules = crate::rules::fixture::web().into();
     server_of(&mut state.rules, "r1").address = here.address.ip();
     let said = withdrawn(NodeState { in_place: BTreeMap::new(), ..word(&[Role::RealServer]) }, &state, &here);
@@ -324,7 +324,7 @@ fn a_withdrawn_node_says_of_every_vip_that_it_has_and_takes_none_of_them() {
 }
 
 #[test]
-fn the_last_director_in_service_is_warned_of() {
+fn withdrawing_last_director_warns() {
     let state = directors_and_groups(&["d1", "d2"], &["a"]);
     let said = |live, withdrawn| {
         let facts = Facts {
@@ -343,7 +343,7 @@ fn the_last_director_in_service_is_warned_of() {
     };
     assert_eq!(said(true, false), None);
     assert!(said(false, false).is_some() && said(true, true).is_some());
-    assert_eq!(undirected(&state, &ClusterView::default(), &name("r1")), None, "it held nothing");
+    assert_eq!(undirected(&state, &ClusterView::default(), &name("r1")), None, "r1 is not a director");
     let none = directors_and_groups(&["d1", "d2"], &[]);
-    assert_eq!(undirected(&none, &ClusterView::default(), &name("d1")), None, "there are no vips");
+    assert_eq!(undirected(&none, &ClusterView::default(), &name("d1")), None, "there are no VIPs");
 }

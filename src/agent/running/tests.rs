@@ -1,4 +1,4 @@
-//! A member with a real Raft, one of whose tasks ends by itself.
+//! Tests a member with a real Raft when one of its tasks exits.
 
 use super::*;
 use crate::{
@@ -15,7 +15,7 @@ use std::{
     os::unix::net::UnixStream,
 };
 
-/// Far longer than anything takes; only a test that fails waits so long.
+/// Only a failing test waits this long.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 struct NoGuard;
@@ -51,7 +51,7 @@ async fn founder(dir: &Scratch) -> (Arc<AgentConfig>, NodeIdentity, ClusterMembe
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_judge_of_servers_that_ends_by_itself_ends_the_member_which_says_so() {
+async fn task_exit_stops_the_member_and_names_the_task() {
     let dir = Scratch::new();
     let (config, identity, cluster) = founder(&dir).await;
     let (worker, _guard) = UnixStream::pair().unwrap();
@@ -77,10 +77,10 @@ async fn a_judge_of_servers_that_ends_by_itself_ends_the_member_which_says_so() 
         ending: CancellationToken::new(),
         shutdown,
     };
-    // Nobody tells the judge any more what observers find.
+    // Closing the gossip view makes the verdict task return.
     drop(gossip);
     let (_orders, mut given) = mpsc::channel(1);
     let ended = tokio::time::timeout(PATIENCE, running.until_ended(&mut given, &CancellationToken::new())).await;
-    let why = ended.expect("it ends").err().map(|error| error.to_string());
+    let why = ended.expect("the member stops").err().map(|error| error.to_string());
     assert_eq!(why.as_deref(), Some("the task `verdicts` ended by itself: it returned"));
 }

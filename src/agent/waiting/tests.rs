@@ -1,4 +1,4 @@
-//! A member that cannot start: what is said, what is answered, when it is tried again.
+//! Tests of the retries of a member that cannot start.
 
 use super::*;
 use crate::{
@@ -29,7 +29,7 @@ struct Fixture {
     orders: (mpsc::Sender<Order>, mpsc::Receiver<Order>),
 }
 
-/// A node of the name d9 whose file now says `file`.
+/// A node named d9 whose agent.toml now contains `file`.
 fn fixture(file: Option<AgentConfig>) -> Fixture {
     let (worker, guard) = StdUnixStream::pair().unwrap();
     guard.set_nonblocking(true).unwrap();
@@ -44,7 +44,7 @@ fn fixture(file: Option<AgentConfig>) -> Fixture {
     }
 }
 
-/// What the guard is told next, beside beats.
+/// The next message to the guard, skipping heartbeats.
 async fn told(heard: &mut UnixStream) -> ToGuard {
     loop {
         match frame::read_frame(heard, crate::guard::protocol::MAX_FRAME_BYTES).await.unwrap().unwrap() {
@@ -55,7 +55,7 @@ async fn told(heard: &mut UnixStream) -> ToGuard {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_reason_is_shown_at_once_orders_get_it_and_pauses_grow_to_five_seconds() {
+async fn reports_reason_and_backs_off_to_five_seconds() {
     let mut fixture = fixture(None);
     let Fixture { config, reread, stage, stop, guard, heard, orders: (give, take) } = &mut fixture;
     let seen = stage.subscribe();
@@ -63,7 +63,7 @@ async fn the_reason_is_shown_at_once_orders_get_it_and_pauses_grow_to_five_secon
     let (reply, answer) = oneshot::channel();
     give.send(Order::Leave { how: LeaveRequest { force: true, confirmed: true }, reply })
         .await
-        .unwrap_or_else(|_| panic!("there is room"));
+        .unwrap_or_else(|_| panic!("the queue has room"));
     let mut pauses = Vec::new();
     for _ in 0..6 {
         let begun = Instant::now();
@@ -71,11 +71,11 @@ async fn the_reason_is_shown_at_once_orders_get_it_and_pauses_grow_to_five_secon
         pauses.push(begun.elapsed().as_millis());
     }
     assert_eq!(pauses, [500, 1000, 2000, 4000, 5000, 5000]);
-    let Stage::NotStarted(why) = seen.borrow().clone() else { panic!("it has not started") };
+    let Stage::NotStarted(why) = seen.borrow().clone() else { panic!("the member should not have started") };
     assert!(why.contains("set `node = \"d1\"`"), "{why}");
     assert_eq!(answer.await.unwrap(), Err(AdminError::NotStarted(why.clone())));
     assert_eq!(told(heard).await, ToGuard::NotStarted(Some(why)));
-    // The same reason is said once; another one again.
+    // The same reason is sent once; a new one is sent again.
     let gone = NotStarted::Address("10.0.0.11".parse().unwrap());
     let text = gone.to_string();
     assert_eq!(waiting.wait(gone, guard, take, &watch::channel(false).0).await.unwrap(), Next::Again);
@@ -83,7 +83,7 @@ async fn the_reason_is_shown_at_once_orders_get_it_and_pauses_grow_to_five_secon
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_address_is_looked_for_at_an_even_pace() {
+async fn missing_address_is_polled_at_a_fixed_rate() {
     let mut fixture = fixture(None);
     let Fixture { config, reread, stage, stop, guard, orders: (_give, take), .. } = &mut fixture;
     let mut waiting = Waiting::new(config, reread, stage, stop);
@@ -96,7 +96,7 @@ async fn an_address_is_looked_for_at_an_even_pace() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reload_tries_at_once_and_a_stop_ends_it() {
+async fn reload_retries_at_once_and_stop_exits() {
     let mut fixture = fixture(None);
     let Fixture { config, reread, stage, stop, guard, orders: (_give, take), .. } = &mut fixture;
     let mut waiting = Waiting::new(config, reread, stage, stop);
@@ -109,7 +109,7 @@ async fn a_reload_tries_at_once_and_a_stop_ends_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_mended_file_ends_the_worker_and_another_address_is_the_guards_to_take() {
+async fn config_change_restarts_worker_unless_address_changed() {
     for (file, next) in [
         (config("d1", "10.0.0.11"), Next::End),
         (config("d9", "10.0.0.11"), Next::Again),
@@ -125,7 +125,7 @@ async fn a_mended_file_ends_the_worker_and_another_address_is_the_guards_to_take
 }
 
 #[tokio::test]
-async fn without_a_guard_there_is_nothing_to_wait_for() {
+async fn lost_guard_is_fatal() {
     let mut fixture = fixture(None);
     let Fixture { config, reread, stage, stop, guard, orders: (_give, take), .. } = &mut fixture;
     let gone = NotStarted::Member(MemberError::Guard(GuardGone));
@@ -134,7 +134,7 @@ async fn without_a_guard_there_is_nothing_to_wait_for() {
 }
 
 #[tokio::test]
-async fn a_node_that_has_not_started_is_withdrawn_for_later_and_its_kernel_is_put_back() {
+async fn withdraw_works_before_the_member_starts() {
     let mut fixture = fixture(None);
     let dir = crate::raft::Scratch::new();
     fixture.config.data_dir = dir.path().to_owned();
@@ -153,11 +153,11 @@ async fn a_node_that_has_not_started_is_withdrawn_for_later_and_its_kernel_is_pu
     };
     let (next, ()) = tokio::join!(waiting.wait(renamed(), guard, take, &withdrawn), talk);
     assert_eq!(next.unwrap(), Next::Again);
-    assert!(*withdrawn.borrow(), "a member that starts later begins withdrawn");
+    assert!(*withdrawn.borrow(), "a member that starts later is withdrawn");
 }
 
 #[tokio::test]
-async fn a_worker_whose_member_cannot_start_ends_when_it_is_to_be_replaced() {
+async fn restart_request_exits_while_waiting() {
     let mut fixture = fixture(None);
     let Fixture { config, reread, stage, stop, guard, orders: (give, take), .. } = &mut fixture;
     let (reply, answer) = oneshot::channel();

@@ -1,4 +1,4 @@
-//! The gateways that this machine has routes by.
+//! Finds this machine's gateways in the routing table.
 
 use crate::kernel::io::ipv6_tables::ipv6_routes;
 use std::{
@@ -8,16 +8,16 @@ use std::{
     net::{IpAddr, Ipv4Addr},
 };
 
-/// The kernel's main table of IPv4 routes (proc_pid_net(5)), smallest prefix first within an address, so that the default route comes first.
+/// The main IPv4 routing table (proc_pid_net(5)). The default route comes first.
 const ROUTES: &str = "/proc/self/net/route";
-/// As much of it as is read: a router may have a million routes, and few gateways.
+/// Read limit: a router may have a million routes, but has few gateways.
 const MOST_BYTES: u64 = 64 << 10;
-/// Most gateways of an interface, of IPv4 and as many of IPv6.
+/// Maximum gateways per interface and address family.
 const MOST: usize = 4;
 /// `RTF_UP` and `RTF_GATEWAY` (route(8)).
 const BY_GATEWAY: u32 = 0x1 | 0x2;
 
-/// The gateways of an interface for packets from these addresses: of IPv4, of IPv6, or of both.
+/// The gateways on an interface, for the address families in `from`.
 pub fn gateways(interface: &str, from: &BTreeSet<IpAddr>) -> io::Result<BTreeSet<IpAddr>> {
     let mut found = BTreeSet::new();
     if from.iter().any(IpAddr::is_ipv4) {
@@ -27,7 +27,7 @@ pub fn gateways(interface: &str, from: &BTreeSet<IpAddr>) -> io::Result<BTreeSet
     }
     if from.iter().any(IpAddr::is_ipv6) {
         let mut routes = ipv6_routes()?;
-        // The default route first, which the kernel lists last.
+        // Put the default route first; the kernel lists it last.
         routes.sort_by_key(|route| route.to.length);
         let gateways = routes.iter().filter(|route| route.interface == interface).filter_map(|route| route.gateway);
         found.extend(gateways.take(MOST).map(IpAddr::V6));
@@ -40,7 +40,8 @@ fn listed(text: &str, interface: &str) -> BTreeSet<Ipv4Addr> {
         let words: Vec<&str> = line.split_ascii_whitespace().collect();
         let [name, _destination, gateway, flags, ..] = words[..] else { return None };
         let flags = u32::from_str_radix(flags, 16).ok()?;
-        // The address as it lies in memory, shown as a number of this machine (`fib_route_seq_show` in net/ipv4/fib_trie.c).
+        // The address is printed as a native-endian number (`fib_route_seq_show` in
+        // net/ipv4/fib_trie.c).
         let gateway = u32::from_str_radix(gateway, 16).ok()?.to_ne_bytes();
         (name == interface && flags & BY_GATEWAY == BY_GATEWAY).then_some(Ipv4Addr::from(gateway))
     });
@@ -52,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_gateways_of_an_interface_are_read_from_the_kernels_table() {
+    fn parses_gateways_of_an_interface() {
         let number = |of: [u8; 4]| format!("{:08X}", u32::from_ne_bytes(of));
         let line = |interface: &str, gateway, flags| {
             format!("{interface}\t00000000\t{}\t{flags}\t0\t0\t0\t00000000\t0\t0\t0\n", number(gateway))

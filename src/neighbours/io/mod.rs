@@ -1,4 +1,4 @@
-//! Sockets and files by which a node finds out what gateways take for the holder of its VIPs.
+//! I/O for testing the gateways' neighbour caches.
 
 pub mod echo;
 pub mod gateways;

@@ -1,4 +1,4 @@
-//! Asks who answers for the VIPs that this node is to ask for, by ARP or neighbour discovery, and keeps its report of its LANs.
+//! Probes the assigned VIPs by ARP or neighbour discovery, and reports this node's LANs.
 
 use super::known::{NeighbourInputs, say};
 use crate::{
@@ -21,12 +21,12 @@ use std::{
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-/// How often this node looks at its interfaces.
+/// The poll interval for this node's interfaces.
 const LOOK: Duration = Duration::from_secs(5);
 
 /// Runs until `shutdown`.
 pub async fn run(inputs: NeighbourInputs, out: watch::Sender<Arc<NeighbourReport>>, shutdown: CancellationToken) {
-    // A question changes nothing, so it may be stopped anywhere.
+    // Probes change nothing, so they can be cancelled anywhere.
     tokio::select! {
         () = shutdown.cancelled() => {}
         () = ask(inputs, out) => {}
@@ -54,7 +54,7 @@ async fn ask(mut inputs: NeighbourInputs, out: watch::Sender<Arc<NeighbourReport
 
 async fn ask_for(asking: &mut Asking, interface: &str, parts: BTreeMap<Part, Duty>) {
     let addresses: BTreeSet<_> = parts.values().flat_map(|duty| &duty.addresses).copied().collect();
-    // Who is cut off itself says nothing of others.
+    // A node without carrier reports nothing about others.
     let answers = if has_carrier(interface) { arp_probe::answers(interface, &addresses).await } else { Ok(Answers::new()) };
     let answers = answers.unwrap_or_default();
     for (part, duty) in parts {
@@ -62,7 +62,8 @@ async fn ask_for(asking: &mut Asking, interface: &str, parts: BTreeMap<Part, Dut
     }
 }
 
-/// This node's interfaces that matter to neighbours: those that VIPs go on, with what is below them, and those that have an address of a network.
+/// This node's relevant interfaces: those that carry VIPs or have a network, and their bond
+/// members.
 fn own_lans(me: &NodeName, state: &ClusterState, view: &ClusterView) -> BTreeMap<String, Lan> {
     let Ok(mut all) = lans() else { return BTreeMap::new() };
     let (network, one) = (view.nodes.get(me).and_then(|node| node.network.as_ref()), state.rules.is_on_one_interface());

@@ -1,4 +1,5 @@
-//! Has the VIPs that this node holds announced again while neighbours do not look for them here, asks gateways for that, and logs whom they take for the holder.
+//! Checks the gateways' caches for this node's VIPs, re-announces the VIPs while neighbours
+//! disagree, and logs disagreements.
 
 use super::known::{NeighbourInputs, say};
 use crate::{
@@ -25,19 +26,16 @@ use std::{
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-/// So many echo requests are on their way at once: a gateway that gets more answers some of them only.
+/// Maximum echo requests in flight, since gateways rate-limit their replies.
 const ECHOES: usize = 8;
 
-/// Runs until `shutdown`.
-///
-/// # Errors
-/// The guard is gone.
+/// Runs until `shutdown`. Fails if the guard is gone.
 pub async fn run(
     inputs: NeighbourInputs,
     out: watch::Sender<Arc<NeighbourReport>>,
     shutdown: CancellationToken,
 ) -> Result<(), GuardGone> {
-    // What was not announced again is announced by the next worker.
+    // The next worker makes any announcement that is cancelled here.
     tokio::select! {
         () = shutdown.cancelled() => Ok(()),
         ended = look(inputs, out) => ended,
@@ -62,14 +60,14 @@ async fn look(mut inputs: NeighbourInputs, out: watch::Sender<Arc<NeighbourRepor
         log(&mut logged, found, &is_held);
         let due: BTreeSet<VipName> = again.due(&amiss, BootClock.now()).intersection(&is_held).cloned().collect();
         if !due.is_empty() {
-            tracing::info!(vips = %names(&due), "announcing vips again for neighbours that look elsewhere");
+            tracing::info!(vips = %names(&due), "re-announcing VIPs that neighbours resolve to another machine");
             inputs.guard.announce(due)?;
         }
         inputs.until(caches.deadline().into_iter().chain(again.deadline(&amiss)).min()).await;
     }
 }
 
-/// The groups that this node holds, where they are on it.
+/// The groups that this node holds, with their local interfaces.
 fn held(me: &NodeName, state: &ClusterState, view: &ClusterView) -> BTreeMap<VipName, Held> {
     let Some(own) = view.nodes.get(me) else { return BTreeMap::new() };
     let Some(network) = &own.network else { return BTreeMap::new() };
@@ -77,10 +75,11 @@ fn held(me: &NodeName, state: &ClusterState, view: &ClusterView) -> BTreeMap<Vip
     let held = |group: &VipGroup| {
         let tenure = tenure(own.holding.get(&group.name)?)?;
         let interface = network.places(&group.interface, one_interface).to_owned();
-        // A gateway that has the virtual router's own Ethernet address for them has the right one wherever they are.
+        // A cached virtual MAC is correct on whichever director holds the group.
         let virtual_mac = group.virtual_mac();
         let has_it = |vip: &IpAddr| group.vrrp.as_ref().is_some_and(|instance| virtual_mac == Some(instance.mac(vip.is_ipv4())));
-        // Those on other interfaces lead real servers back: no gateway sends to them.
+        // Addresses on other interfaces are the real servers' return path; no gateway sends to
+        // them.
         let vips = group.addresses_on(&group.interface).filter(|vip| !has_it(vip)).collect();
         Some((group.name.clone(), Held { tenure, interface, vips }))
     };
@@ -101,7 +100,7 @@ async fn ask_gateways(look: &Look) -> Found {
             false => vips.iter().map(|vip| (*vip, Cache::Unknown)).collect(),
         };
         if caches.iter().any(|(_, cache)| *cache == Cache::Stale) && !answers().await {
-            // It is not reached any more.
+            // The gateway has become unreachable.
             caches = vips.iter().map(|vip| (*vip, Cache::Unknown)).collect();
         }
         found.extend(caches.into_iter().map(|(vip, cache)| ((vip, gateway), cache)));
@@ -109,8 +108,9 @@ async fn ask_gateways(look: &Look) -> Found {
     found
 }
 
-/// From which address a gateway is asked whether it answers at all; `None`: from the one that the kernel chooses. Over IPv6 that would be the link-local one, which a
-/// gateway may answer though it answers no address like the VIP.
+/// The source address for testing that a gateway replies at all; `None` lets the kernel choose. For
+/// IPv6 it would choose the link-local address, which a gateway may answer even if it answers no
+/// global one.
 fn own_address(interface: &str, gateway: IpAddr) -> Option<IpAddr> {
     if gateway.is_ipv4() {
         return None;
@@ -124,14 +124,14 @@ async fn cache(interface: &str, vip: IpAddr, gateway: IpAddr) -> (IpAddr, Cache)
         Ok(true) => Cache::Right,
         Ok(false) => Cache::Stale,
         Err(error) => {
-            tracing::debug!(interface, %vip, %gateway, %error, "cannot ask a gateway from a vip");
+            tracing::debug!(interface, %vip, %gateway, %error, "cannot ping a gateway from a VIP");
             Cache::Unknown
         }
     };
     (vip, cache)
 }
 
-/// Each disagreement when it begins, and when all agree on a group that is still held.
+/// Logs each disagreement when it starts, and its end if the group is still held.
 fn log(logged: &mut BTreeMap<(VipName, Mistaken), BTreeSet<IpAddr>>, found: Vec<Disagreement>, held: &BTreeSet<VipName>) {
     let mut before = std::mem::take(logged);
     for Disagreement { group, mistaken, addresses, seen_by, .. } in found {
@@ -140,14 +140,14 @@ fn log(logged: &mut BTreeMap<(VipName, Mistaken), BTreeSet<IpAddr>>, found: Vec<
             let ((vip, mistaken), places, seen_by) = (&about, names(&addresses), names(&seen_by));
             match mistaken {
                 Mistaken::Answers { mac, owner: Some((node, interface)), .. } => {
-                    tracing::warn!(%vip, places, %mac, owner = %node, interface, seen_by, "another member answers for the vip");
+                    tracing::warn!(%vip, places, %mac, owner = %node, interface, seen_by, "address conflict: another member answers for the VIP");
                 }
                 Mistaken::Answers { mac, owner: None, .. } => {
-                    tracing::warn!(%vip, places, %mac, seen_by, "a machine that is no member answers for the vip");
+                    tracing::warn!(%vip, places, %mac, seen_by, "address conflict: a non-member answers for the VIP");
                 }
-                Mistaken::Nobody => tracing::warn!(%vip, places, seen_by, "nobody answers for the vip"),
+                Mistaken::Nobody => tracing::warn!(%vip, places, seen_by, "no host answers for the VIP"),
                 Mistaken::Gateway(gateway) => {
-                    tracing::warn!(%vip, places, %gateway, "a gateway looks for the vip elsewhere, and announcing it again has not helped");
+                    tracing::warn!(%vip, places, %gateway, "a gateway still has a stale entry for the VIP after re-announcing");
                 }
             }
         }
@@ -156,7 +156,7 @@ fn log(logged: &mut BTreeMap<(VipName, Mistaken), BTreeSet<IpAddr>>, found: Vec<
     let lasts: BTreeSet<&VipName> = logged.keys().map(|(vip, _)| vip).collect();
     let over: BTreeSet<&VipName> = before.keys().map(|(vip, _)| vip).filter(|vip| held.contains(*vip)).collect();
     for vip in over.difference(&lasts) {
-        tracing::info!(%vip, "neighbours agree again on who holds the vip");
+        tracing::info!(%vip, "neighbours resolve the VIP correctly again");
     }
 }
 

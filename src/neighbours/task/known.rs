@@ -1,4 +1,4 @@
-//! What both tasks go by, and how they wait.
+//! The inputs that both neighbour tasks share.
 
 use crate::{
     clock::{BootClock, BootInstant, Clock},
@@ -14,29 +14,25 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-/// What is gossiped comes in bursts, which are taken together.
+/// Debounce interval, since gossip arrives in bursts.
 const SETTLES: Duration = Duration::from_millis(100);
 
-/// What this node's part is worked out from.
 #[derive(Clone)]
 pub struct NeighbourInputs {
-    /// This node.
     pub me: NodeName,
-    /// The replicated state.
     pub state: watch::Receiver<Arc<ClusterState>>,
-    /// What gossip brings.
     pub view: watch::Receiver<Arc<ClusterView>>,
-    /// To have VIPs announced again.
+    /// Used to re-announce VIPs.
     pub guard: GuardHandle,
 }
 
 impl NeighbourInputs {
-    /// What is known now.
+    /// The current state and view, marked as seen.
     pub fn known(&mut self) -> (Arc<ClusterState>, Arc<ClusterView>) {
         (self.state.borrow_and_update().clone(), self.view.borrow_and_update().clone())
     }
 
-    /// Waits until something else is known; for ever when that cannot be. Cancel-safe.
+    /// Waits for a change, or forever once the inputs are closed. Cancel-safe.
     async fn changed(&mut self) {
         let changed = tokio::select! {
             changed = self.state.changed() => changed,
@@ -48,10 +44,10 @@ impl NeighbourInputs {
         }
     }
 
-    /// Waits until then, or until something else is known.
+    /// Waits until `next` or a change.
     pub async fn until(&mut self, next: Option<BootInstant>) {
         let at = next.map(|next| Instant::now() + (next - BootClock.now()));
-        // Both are cancel-safe: what has changed is looked at in any case.
+        // Both arms are cancel-safe: the caller rereads the inputs anyway.
         tokio::select! {
             () = self.changed() => {}
             () = sleep_until_some(at) => {}
@@ -59,7 +55,7 @@ impl NeighbourInputs {
     }
 }
 
-/// Says it if it is something else than what was said last.
+/// Updates the report, and notifies receivers only if it changed.
 pub fn say(out: &watch::Sender<Arc<NeighbourReport>>, change: impl FnOnce(&mut NeighbourReport)) {
     out.send_if_modified(|last| {
         let mut report = NeighbourReport::clone(last);

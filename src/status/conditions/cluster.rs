@@ -1,4 +1,4 @@
-//! Problems of the cluster as a whole: quorum, directors and CA keys. Pure.
+//! Problems of the cluster as a whole: quorum, directors and CA keys.
 
 use super::LONGEST_GRACE;
 use crate::{
@@ -11,13 +11,13 @@ use std::time::Duration;
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(super) enum ClusterProblem {
-    #[error("no quorum: rules and verdicts are frozen, forwarding goes on")]
+    #[error("no quorum: configuration and health states are frozen, but forwarding continues")]
     NoQuorum,
-    #[error("no node has the role director")]
+    #[error("no node has the director role")]
     NoDirector { has_vips: bool },
-    #[error("no director that is heard has the key of ca {0}: certificates cannot be renewed")]
+    #[error("no reachable director has the key of CA {0}: certificates cannot be renewed")]
     IssuingKeyLost(Fingerprint),
-    #[error("no director that is heard has the key of ca {0}, which was to be the next")]
+    #[error("no reachable director has the key of the upcoming CA {0}")]
     UpcomingKeyLost(Fingerprint),
 }
 
@@ -44,11 +44,11 @@ impl Problem for ClusterProblem {
     fn fix(&self) -> String {
         match self {
             Self::NoQuorum => {
-                "bring back a majority of the voters, or run `lvs-agent recover` on a director if they are gone for good"
+                "restore a majority of the voters, or run `lvs-agent recover` on a director if they are permanently lost"
             }
-            Self::NoDirector { .. } => "let a director join, or see `lvs-agent node rename-roles --help`",
+            Self::NoDirector { .. } => "join a director, or see `lvs-agent node set-roles --help`",
             Self::IssuingKeyLost(_) => {
-                "bring one back that has it, or run `lvs-agent ca rotate` on a director while certificates are valid"
+                "bring back a director that has it, or run `lvs-agent ca rotate` on a director while certificates are valid"
             }
             Self::UpcomingKeyLost(_) => "run `lvs-agent ca rotate` on a director again",
         }
@@ -68,8 +68,8 @@ pub(super) fn problems(sources: &StatusInput<'_>) -> Vec<ClusterProblem> {
     no_quorum.into_iter().chain(no_director).chain(lost_keys(sources)).collect()
 }
 
-/// Reports certificates that cannot be renewed, and a rotation that cannot end, long before either
-/// causes a failure.
+/// Reports certificates that cannot be renewed, and a rotation that cannot finish, long before
+/// either causes a failure.
 fn lost_keys(sources: &StatusInput<'_>) -> Vec<ClusterProblem> {
     let StatusInput { state, view, raft, .. } = sources;
     let check = RemovalCheck { state, view, voters: &raft.voters };

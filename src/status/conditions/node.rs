@@ -1,4 +1,4 @@
-//! Problems of single members. Pure.
+//! Problems of single members.
 
 use crate::{
     api::status::{NodeStatus, Status},
@@ -7,27 +7,27 @@ use crate::{
 };
 use std::time::Duration;
 
-/// A certificate lasts 30 days and is renewed after 20, so one that ends this soon is overdue.
+/// A certificate lasts 30 days and is renewed after 20, so one that expires this soon is overdue.
 const ENDS_SOON: Duration = Duration::from_secs(5 * 86_400);
 
 /// A problem that every node can derive from gossip.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 enum MemberFault {
-    #[error("is not heard")]
+    #[error("is unreachable")]
     Unreachable,
-    #[error("finds more than other nodes have room to hear")]
+    #[error("gossips more health results than other nodes can accept")]
     GossipOverflow,
     #[error("is withdrawn")]
     Withdrawn,
     #[error("differs from the leader's, as after a disk restore")]
     StateDiffers,
-    #[error("is behind the other nodes' (log entry {0})")]
+    #[error("lags behind the other nodes (log entry {0})")]
     StateBehind(u64),
-    #[error("is slow: a write to its Raft log takes {0} ms, which delays elections and changes")]
+    #[error("is slow: a Raft log write takes {0} ms, which delays elections and changes")]
     SlowDisk(u64),
-    #[error("ends in {0} h")]
+    #[error("expires in {0} h")]
     CertificateEnds(u64),
-    #[error("has ended")]
+    #[error("has expired")]
     CertificateEnded,
 }
 
@@ -74,12 +74,12 @@ impl Problem for MemberProblem {
     fn fix(&self) -> String {
         match self.fault {
             MemberFault::Unreachable => "check the machine, its agent and the network",
-            MemberFault::GossipOverflow => "give fewer servers a check",
+            MemberFault::GossipOverflow => "reduce the number of checked servers",
             MemberFault::Withdrawn => "`systemctl restart lvs-agent` there (or a reboot) puts it back in service",
-            MemberFault::StateDiffers => "it resynchronises by itself",
-            MemberFault::StateBehind(_) => "it catches up once a leader reaches it by TCP",
-            MemberFault::SlowDisk(_) => "give its `data_dir` a faster disk",
-            MemberFault::CertificateEnds(_) | MemberFault::CertificateEnded => "its log says why renewal fails",
+            MemberFault::StateDiffers => "it resynchronises automatically",
+            MemberFault::StateBehind(_) => "it catches up once the leader can reach it over TCP",
+            MemberFault::SlowDisk(_) => "move its `data_dir` to a faster disk",
+            MemberFault::CertificateEnds(_) | MemberFault::CertificateEnded => "see its log for the renewal error",
         }
         .to_owned()
     }
@@ -89,15 +89,15 @@ impl Problem for MemberProblem {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages describe the variants")]
 pub enum LocalProblem {
-    #[error("agent.toml of {node} says {configured}, the cluster granted {granted}")]
+    #[error("agent.toml of {node} has the roles {configured}, but the cluster granted {granted}")]
     RolesDiffer { node: NodeName, configured: Roles, granted: Roles, has_external_ca: bool },
     #[error("{0}")]
     Refused(String),
-    #[error("no member that answers trusts this node's certificate, nor it theirs (the reason of one: {error})")]
+    #[error("this node and the reachable members do not trust each other's certificates ({error})")]
     Untrusted { node: NodeName, error: String, has_external_ca: bool },
-    #[error("node {node} has no interface {interface} and leaves VIP group {group} to other directors until it appears")]
+    #[error("node {node} has no interface {interface}, so it cannot serve VIP group {group}")]
     InterfaceMissing { node: NodeName, interface: String, group: VipName },
-    #[error("`interface = \"{interface}\"` in agent.toml of {node} is not used, because VIP groups are on several interfaces")]
+    #[error("`interface = \"{interface}\"` in agent.toml of {node} is ignored, because the VIP groups use several interfaces")]
     InterfaceUnused { node: NodeName, interface: String, unmapped: Vec<String> },
     #[error("{0}")]
     RenewalFailed(String),
@@ -105,7 +105,7 @@ pub enum LocalProblem {
     MovesUndelivered { receiver: String, error: String },
     #[error("{error}")]
     KernelRefuses { error: String, affects_held_vip: bool },
-    #[error("the guard of this node runs version {guard}, the program is {program}")]
+    #[error("the guard process runs version {guard}, but the worker runs {program}")]
     OldGuard { guard: String, program: String },
     #[error("withdrawn")]
     Withdrawn,
@@ -141,27 +141,27 @@ impl Problem for LocalProblem {
     fn fix(&self) -> String {
         match self {
             Self::RolesDiffer { has_external_ca: true, .. } => {
-                "have a certificate made that says the same, and run `lvs-agent leave` and `lvs-agent join SEED` here".to_owned()
+                "issue a certificate with matching roles, then run `lvs-agent leave` and `lvs-agent join SEED` here".to_owned()
             }
             Self::RolesDiffer { node, configured, .. } => {
                 let roles: Vec<String> = configured.iter().map(|role| role.to_string()).collect();
                 format!(
-                    "change agent.toml, or run `lvs-agent node rename-roles {node} --roles {}` on a director",
+                    "change agent.toml, or run `lvs-agent node set-roles {node} --roles {}` on a director",
                     roles.join(",")
                 )
             }
             Self::Refused(_) => "`lvs-agent node list` on a director shows the members".to_owned(),
             Self::Untrusted { has_external_ca: true, .. } => {
-                "have its certificate, or theirs, made anew, see [tls] in agent.toml".to_owned()
+                "reissue its certificate or theirs; see [tls] in agent.toml".to_owned()
             }
             Self::Untrusted { node, .. } => format!(
-                "if the ca was replaced while {node} was away, run `lvs-agent token create` on a director and `lvs-agent join SEED --token T` here: it keeps its data; if that cluster is no more, run `lvs-agent leave --force` here"
+                "if the CA was replaced while {node} was offline, run `lvs-agent token create` on a director and `lvs-agent join SEED --token T` here, which keeps its data; if the cluster no longer exists, run `lvs-agent leave --force` here"
             ),
             Self::InterfaceMissing { .. } => {
-                "see `ip link`, and [interfaces] in agent.toml if it is called otherwise there".to_owned()
+                "check `ip link`; if it has another name on that node, map it under [interfaces] in agent.toml".to_owned()
             }
             Self::InterfaceUnused { unmapped, .. } => {
-                format!("say under [interfaces] what {} is called on this node", unmapped.join(" and what "))
+                format!("map {} to local names under [interfaces]", unmapped.join(" and "))
             }
             Self::RenewalFailed(_) | Self::KernelRefuses { .. } => "the agent retries; see `journalctl -u lvs-agent`".to_owned(),
             Self::MovesUndelivered { .. } => "see [[notify]] in agent.toml of this node".to_owned(),
@@ -184,7 +184,7 @@ fn faults(sources: &StatusInput<'_>, node: &NodeStatus) -> Vec<MemberFault> {
     let mut faults = Vec::new();
     faults.extend((!node.reachable).then_some(MemberFault::Unreachable));
     faults.extend(heard.is_some_and(|heard| heard.is_overgrown).then_some(MemberFault::GossipOverflow));
-    // A withdrawn node reports that itself, also while it has no running member.
+    // A withdrawn node reports that itself, even without a running member.
     faults.extend((node.withdrawn && node.name != *sources.me).then_some(MemberFault::Withdrawn));
     if let Some(replica) = heard.filter(|heard| heard.live).and_then(|heard| heard.facts.as_ref()).map(|facts| facts.replica) {
         if replica.differs {
@@ -213,8 +213,8 @@ pub(super) fn own_problems(sources: &StatusInput<'_>) -> Vec<LocalProblem> {
         granted: granted.clone(),
         has_external_ca: state.security.is_foreign(),
     });
-    // The CA was replaced while this node was away, or another cluster has taken the place of its
-    // own. No member can tell it so, because neither trusts the other.
+    // The CA was replaced while this node was offline, or another cluster has replaced its own. No
+    // member can report that to it, because neither side trusts the other.
     let untrusted = raft.untrusted.clone().map(|error| LocalProblem::Untrusted {
         node: me.clone(),
         error,

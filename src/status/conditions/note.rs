@@ -2,21 +2,21 @@
 
 use crate::model::{Level, NodeName, Problem, Severity, Subject, VipName};
 
-/// Something that is good to know.
+/// An informational condition.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages describe the variants")]
 pub enum Note {
     #[error(
-        "{} of {voters} voters are real servers only ({}). Without them there is no majority: rules cannot be changed, no node can join, and VIPs are held by fallback, or by nobody where `on_quorum_loss` is \"release\"",
+        "Raft quorum depends on real servers: {} of {voters} voters are real servers only ({}). If they fail, the configuration cannot change, no node can join, and VIPs enter fallback mode (or are released, with `on_quorum_loss = \"release\"`)",
         servers.len(),
         servers.join(", ")
     )]
     RealServersDecide { servers: Vec<String>, voters: usize, lacking: usize, idle: Vec<String> },
-    #[error("{} {} in maintenance, without VIPs", .0.join(", "), if .0.len() == 1 { "is" } else { "are" })]
+    #[error("{} {} in maintenance and will not take VIPs", .0.join(", "), if .0.len() == 1 { "is" } else { "are" })]
     NodesInMaintenance(Vec<String>),
     #[error("{}{}", named.join(", "), if *more > 0 { format!(" and {more} more servers are out of service") } else { String::new() })]
     ServersOutOfService { named: Vec<String>, more: usize },
-    #[error("VIP group {group} is on {holder}, which it prefers less than {}", preferred.join(", "))]
+    #[error("VIP group {group} is on {holder}, but prefers {}", preferred.join(", "))]
     VipNotOnPreferred { group: VipName, holder: NodeName, preferred: Vec<String> },
     #[error("every node supports level {0}")]
     UpgradeUnfinished(Level),
@@ -47,18 +47,18 @@ impl Problem for Note {
     fn fix(&self) -> String {
         match self {
             Self::RealServersDecide { lacking: 0, idle, .. } => {
-                format!("{} could vote instead: `lvs-agent node list` says why not", idle.join(", "))
+                format!("{} could vote instead; `lvs-agent node list` shows why not", idle.join(", "))
             }
             Self::RealServersDecide { lacking: 1, .. } => {
-                "one more director or witness would vote instead of a real server".to_owned()
+                "add one more director or witness".to_owned()
             }
             Self::RealServersDecide { lacking, .. } => {
-                format!("{lacking} more directors or witnesses would vote instead of real servers")
+                format!("add {lacking} more directors or witnesses")
             }
-            Self::NodesInMaintenance(_) => "`lvs-agent maintenance off NODE` ends it".to_owned(),
-            Self::ServersOutOfService { .. } => "`lvs-agent enable SERVER` ends it".to_owned(),
+            Self::NodesInMaintenance(_) => "end it with `lvs-agent maintenance off NODE`".to_owned(),
+            Self::ServersOutOfService { .. } => "restore with `lvs-agent enable SERVER`".to_owned(),
             Self::VipNotOnPreferred { group, .. } => format!("see `lvs-agent explain {group}`"),
-            Self::UpgradeUnfinished(_) => "`lvs-agent upgrade finish` enables its features, and rules out a downgrade".to_owned(),
+            Self::UpgradeUnfinished(_) => "`lvs-agent upgrade finish` enables its features and prevents a downgrade".to_owned(),
         }
     }
 

@@ -1,4 +1,4 @@
-//! Problems of services and their servers, from the decisions on each pool. Pure.
+//! Problems of services and their servers, derived from the decisions on each pool.
 
 use super::LONGEST_GRACE;
 use crate::{
@@ -17,15 +17,15 @@ const NAMED: usize = 20;
 pub(in crate::status) enum ServiceProblem {
     #[error("service {service} has no healthy server{outcome}")]
     NoHealthyServer { service: ServiceName, outcome: Outcome },
-    #[error("service {0} has no server in its pool: it waits for the first health check results")]
+    #[error("service {0} has no server in rotation: waiting for the first health check results")]
     Starting(ServiceName),
-    #[error("service {service}: `floor` keeps {} in the pool though down, so a part of the clients fails", names(servers))]
+    #[error("service {service}: `floor` keeps {} in rotation although down, so some clients fail", names(servers))]
     DeadServersKept { service: ServiceName, servers: Vec<ServerName> },
     #[error("service {service}: {shortfall}")]
     BelowQuorum { service: ServiceName, shortfall: String },
     #[error("{0} more services have no healthy server")]
     MoreServicesDown(usize),
-    #[error("{0} more services lack servers for their quorum")]
+    #[error("{0} more services are below their `quorum`")]
     MoreBelowQuorum(usize),
     #[error("server {target} is down ({votes})")]
     ServerDown { target: Target, votes: String, since_unix_ms: u64 },
@@ -33,14 +33,14 @@ pub(in crate::status) enum ServiceProblem {
     MoreServersDown(usize),
 }
 
-/// The fate of the clients of a service without a healthy server.
+/// The effect on clients of a service without a healthy server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub(in crate::status) enum Outcome {
-    #[error(", and no server in its pool")]
+    #[error(", and none in rotation")]
     EmptyPool,
-    #[error("; `floor` keeps a dead one in")]
+    #[error("; `floor` keeps a failed one in rotation")]
     DeadServer,
-    #[error("; the sorry server answers")]
+    #[error("; the sorry server is active")]
     SorryServer,
 }
 
@@ -112,7 +112,7 @@ pub(in crate::status) struct PoolProblems {
 }
 
 impl PoolProblems {
-    /// Judges one service by the decisions of the director that forwards it.
+    /// Evaluates one service from the decisions of the director that forwards it.
     pub(in crate::status) fn add<'a>(
         &mut self,
         sources: &StatusInput<'_>,
@@ -120,7 +120,7 @@ impl PoolProblems {
         decisions: &[Decision],
         ballots: impl Fn(&Target) -> Vec<Ballot<'a>>,
     ) {
-        // The service that was asked for is never only counted.
+        // The requested service is always named, never only counted.
         let is_asked_for = sources.service == Some(&service.name);
         if let Some(problem) = pool_problem(sources, service, decisions) {
             if is_asked_for || self.services.len() < NAMED {

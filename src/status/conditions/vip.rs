@@ -1,4 +1,4 @@
-//! Problems of VIP groups: their holders, and the real servers that need their addresses. Pure.
+//! Problems of VIP groups: their holders, and the real servers that need their addresses.
 
 use crate::{
     api::status::{LessFitDirector, MissingVip, VipMode, VipStatus},
@@ -13,15 +13,15 @@ const GRACE: Duration = Duration::from_secs(3);
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(super) enum VipProblem {
-    #[error("no node holds VIP group {group}: {why}")]
+    #[error("VIP group {group} has no active director: {why}")]
     Unheld { group: VipName, why: String },
-    #[error("{holder} holds VIP group {group} by fallback, without a majority of the voters, for {seconds} s")]
+    #[error("VIP group {group} has been active on {holder} in fallback mode (without quorum) for {seconds} s")]
     Fallback { group: VipName, holder: NodeName, seconds: u64 },
-    #[error("VIP group {group} is claimed by more than one node: {}", names(holders))]
+    #[error("VIP group {group} is active on more than one node: {}", names(holders))]
     SeveralHolders { group: VipName, holders: Vec<NodeName> },
-    #[error("VIP group {group} is not in place on {}: {}", missing.node, missing.why)]
+    #[error("VIP group {group} is not configured on real server {}: {}", missing.node, missing.why)]
     NotInPlace { group: VipName, missing: MissingVip },
-    #[error("{} is less fit to hold VIP group {group} ({} of 1000): {}", director.node, director.fitness, director.why)]
+    #[error("{} is degraded for VIP group {group} (fitness {} of 1000): {}", director.node, director.fitness, director.why)]
     LessFit { group: VipName, director: LessFitDirector },
 }
 
@@ -65,7 +65,7 @@ impl Problem for VipProblem {
     fn fix(&self) -> String {
         match self {
             Self::Unheld { .. } | Self::LessFit { .. } => format!("see `lvs-agent explain {}`", self.group()),
-            Self::Fallback { .. } => "bring back a majority of the voters".to_owned(),
+            Self::Fallback { .. } => "restore a majority of the voters".to_owned(),
             Self::SeveralHolders { .. } => "check that these directors can reach each other".to_owned(),
             Self::NotInPlace { missing, .. } => format!("run `lvs-agent verify --node {}`", missing.node),
         }
@@ -111,7 +111,7 @@ pub(super) fn problems(sources: &StatusInput<'_>, vips: &[VipStatus]) -> Vec<Vip
     problems
 }
 
-/// A warning of `plan` that also applies to the rules in force.
+/// A warning of `plan` that also applies to the current configuration.
 #[derive(Debug, thiserror::Error)]
 #[error("{}", warning.fault())]
 pub(super) struct RuleProblem {

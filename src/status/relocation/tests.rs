@@ -1,4 +1,4 @@
-//! Groups go to better directors alone, and however often directors come and go, each return moves a group once at most.
+//! Tests that groups move only to better directors, and at most once per director return.
 
 use super::*;
 use crate::rules::fixture::name;
@@ -19,37 +19,37 @@ fn at(seconds: u64) -> BootInstant {
 }
 
 #[test]
-fn a_group_goes_to_the_best_director_that_could_have_it_unless_somebody_has_moved_it_away_from_there() {
+fn group_goes_to_best_director_unless_moved_by_hand() {
     let goes_to = |holder, others: &[(&str, bool)]| {
         let wishes = wanted_moves(&[seat(holder, others)], Rebalance::default());
         wishes.first().map(|wish| wish.what.to.to_string())
     };
     assert_eq!(goes_to("d3", &[("d1", false), ("d2", false)]).as_deref(), Some("d1"));
     assert_eq!(goes_to("d3", &[("d2", false), ("d4", false)]).as_deref(), Some("d2"));
-    assert_eq!(goes_to("d2", &[("d3", false)]), None, "it would get worse");
-    assert_eq!(goes_to("d4", &[("d3", false)]), None, "both are not named");
+    assert_eq!(goes_to("d2", &[("d3", false)]), None, "d3 is less preferred");
+    assert_eq!(goes_to("d4", &[("d3", false)]), None, "neither is preferred");
     assert_eq!(goes_to("d1", &[("d2", false)]), None);
     assert_eq!(goes_to("d3", &[("d1", true), ("d2", false)]), None, "an administrator wants it on d3");
     assert_eq!(goes_to("d3", &[("d2", false), ("d4", true)]).as_deref(), Some("d2"));
 }
 
 #[test]
-fn a_move_is_due_once_it_was_wanted_without_a_break() {
+fn move_is_due_after_uninterrupted_delay() {
     let wanted = || wanted_moves(&[seat("d2", &[("d1", false)])], Rebalance::default());
     let mut awaited = AwaitedMoves::default();
     assert_eq!((awaited.step(wanted(), at(10)), awaited.deadline()), (None, Some(at(70))));
     assert_eq!(awaited.step(wanted(), at(69)), None);
-    assert_eq!((awaited.step(vec![], at(69)), awaited.deadline()), (None, None), "d1 was away");
+    assert_eq!((awaited.step(vec![], at(69)), awaited.deadline()), (None, None), "d1 was unavailable");
     assert_eq!(awaited.step(wanted(), at(71)), None);
     assert_eq!(awaited.step(wanted(), at(131)), Some(wanted()[0].what.clone()));
     assert_eq!(
         (awaited.step(wanted(), at(132)), awaited.deadline()),
         (None, Some(at(191))),
-        "where it failed, it is tried later"
+        "a failed move is retried later"
     );
 }
 
-/// Groups without a preference on these directors, which all could take any.
+/// Groups without a preference on these holders. The `able` directors can take any of them.
 fn spread(holders: &[&str], able: &[&str]) -> Vec<Seat> {
     let seat = |(number, holder): (usize, &&str)| {
         let others = able.iter().filter(|node| *node != holder).map(|node| (name(node), false)).collect();
@@ -58,7 +58,7 @@ fn spread(holders: &[&str], able: &[&str]) -> Vec<Seat> {
     holders.iter().enumerate().map(seat).collect()
 }
 
-/// `group: from -> to` of the move that is wanted.
+/// The rebalancing move, as `group: from -> to`.
 fn evened(seats: &[Seat]) -> Option<String> {
     let wishes = wanted_moves(seats, Rebalance { after: Some(DELAY) });
     assert!(wishes.len() <= 1, "one at a time");
@@ -66,7 +66,7 @@ fn evened(seats: &[Seat]) -> Option<String> {
 }
 
 #[test]
-fn one_group_goes_from_who_has_the_most_to_who_has_two_fewer() {
+fn rebalancing_needs_a_difference_of_two() {
     let evened_of = |holders: &[&str], able: &[&str]| evened(&spread(holders, able));
     assert_eq!(evened_of(&["d1", "d1"], &["d1", "d2", "d3"]).as_deref(), Some("g0: d1 -> d2"));
     assert_eq!(evened_of(&["d1", "d1", "d2"], &["d1", "d2"]), None, "a difference of one stays");
@@ -76,16 +76,16 @@ fn one_group_goes_from_who_has_the_most_to_who_has_two_fewer() {
     let mut seats = spread(&["d1", "d1", "d1"], &["d1", "d2"]);
     seats[0].preference = Preference { prefer: vec![name("d1")], preempt_after: Some(DELAY), ..Preference::default() };
     seats[1].preference.prefer = vec![name("d1")];
-    assert_eq!(evened(&seats).as_deref(), Some("g2: d1 -> d2"), "the others are where they belong");
+    assert_eq!(evened(&seats).as_deref(), Some("g2: d1 -> d2"), "the others are on their preferred director");
     seats[0].others.insert(name("d2"), true);
-    assert_eq!(evened(&seats), None, "an administrator has emptied d2");
+    assert_eq!(evened(&seats), None, "an administrator moved a group off d2");
     let mut seats = spread(&["d1", "d1", "d1"], &["d1", "d2", "d3"]);
     seats[0].others.insert(name("d3"), true);
-    assert_eq!(evened(&seats).as_deref(), Some("g1: d1 -> d2"), "an administrator has moved g0 from d3 to d1");
+    assert_eq!(evened(&seats).as_deref(), Some("g1: d1 -> d2"), "an administrator moved g0 from d3 to d1");
 }
 
 #[test]
-fn a_group_that_is_to_even_things_out_waits_anew_when_another_one_moves() {
+fn rebalancing_delay_restarts_on_any_move() {
     let wanted = |holders: &[&str]| wanted_moves(&spread(holders, &["d1", "d2"]), Rebalance { after: Some(DELAY) });
     let mut awaited = AwaitedMoves::default();
     assert_eq!(awaited.step(wanted(&["d1", "d1", "d1", "d1"]), at(0)), None);
@@ -96,7 +96,7 @@ fn a_group_that_is_to_even_things_out_waits_anew_when_another_one_moves() {
 
 proptest! {
     #[test]
-    fn groups_come_to_rest_evenly_within_a_few_moves_each(
+    fn rebalancing_converges_to_an_even_spread(
         holders in prop::collection::vec(0..4_usize, 0..12),
         preferred in prop::collection::vec(prop::option::of(0..4_usize), 12),
     ) {
@@ -114,7 +114,7 @@ proptest! {
             seat.others.insert(from, false);
             seat.holder = to;
             moves += 1;
-            prop_assert!(moves <= 3 * seats.len(), "no end");
+            prop_assert!(moves <= 3 * seats.len(), "the moves do not terminate");
         }
         let count = |director: &&str| seats.iter().filter(|seat| seat.holder.as_str() == *director).count();
         let counts: Vec<usize> = DIRECTORS.iter().map(count).collect();
@@ -125,20 +125,20 @@ proptest! {
     }
 
     #[test]
-    fn each_return_of_a_director_moves_a_group_once_at_most(history in prop::collection::vec((0..4_usize, 0..100_u64), 0..60)) {
+    fn each_director_return_causes_at_most_one_move(history in prop::collection::vec((0..4_usize, 0..100_u64), 0..60)) {
         let (mut is_up, mut holder, mut now) = ([true; 4], 0, 0);
         let (mut awaited, mut returns, mut moves, mut last) = (AwaitedMoves::default(), 0, 0, None::<u64>);
         let wanted = |holder: usize, is_up: [bool; 4]| {
             let others: Vec<_> = (0..4).filter(|n| *n != holder && is_up[*n]).map(|n| (DIRECTORS[n], false)).collect();
             wanted_moves(&[seat(DIRECTORS[holder], &others)], Rebalance::default())
         };
-        // In the end all is quiet.
+        // End with a quiet period.
         for (director, seconds) in history.into_iter().map(|(director, seconds)| (Some(director), seconds)).chain([(None, 200)]) {
             if let Some(director) = director {
                 is_up[director] = !is_up[director];
                 returns += usize::from(is_up[director]);
             }
-            // Whoever is next holds it at once.
+            // Failover is immediate.
             holder = if is_up[holder] { holder } else { (0..4).find(|n| is_up[*n]).unwrap_or(holder) };
             for _ in 0..=seconds / 5 {
                 now += 5;
@@ -151,6 +151,6 @@ proptest! {
             }
         }
         prop_assert!(moves <= returns, "{} moves, {} returns", moves, returns);
-        prop_assert!(wanted(holder, is_up).is_empty(), "it is not where it could be");
+        prop_assert!(wanted(holder, is_up).is_empty(), "the group is not on its best director");
     }
 }

@@ -93,13 +93,13 @@ fn condition_of_another_node_counts_while_it_is_reachable() {
         subject: "d2".to_owned(),
         node: Some(name("d2")),
         since_unix_ms: 7,
-        message: "it burns".to_owned(),
-        fix: "put it out".to_owned(),
+        message: "sample problem".to_owned(),
+        fix: "sample fix".to_owned(),
         advice: false,
     }];
     assert_eq!(
         (world.status().health, world.status().problems),
-        (Health::Critical, vec!["on d2: it burns: put it out".to_owned()])
+        (Health::Critical, vec!["on d2: sample problem: sample fix".to_owned()])
     );
     world.node("d2").live = false;
     assert_eq!(world.alarms(), ["warning node_unreachable d2"]);

@@ -1,4 +1,4 @@
-//! What is said of servers that administrators have taken out of service.
+//! Tests of the status and warnings for drained and disabled servers.
 
 use super::*;
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
     status::maintenance::consequences,
 };
 
-/// What the administrator is told who says that.
+/// Applies a maintenance change and returns its warnings.
 fn say(world: &mut World, of: &str, change: MaintenanceChange) -> Vec<String> {
     let of: ServerSelector = of.parse().unwrap();
     world.state.apply(&Command::Maintenance { of: of.clone(), change, at_unix_s: 5 }).unwrap();
@@ -17,7 +17,7 @@ fn say(world: &mut World, of: &str, change: MaintenanceChange) -> Vec<String> {
 }
 
 #[test]
-fn a_drained_server_is_out_and_a_note_says_until_when() {
+fn drained_server_is_out_with_a_note() {
     let mut world = World::well();
     world.decides("r1", Presence::In { weight: Weight(0) });
     say(&mut world, "r1", MaintenanceChange::Drain);
@@ -25,18 +25,18 @@ fn a_drained_server_is_out_and_a_note_says_until_when() {
     let r1 = &status.services[0].servers[0];
     let said = r1.maintenance.clone().unwrap();
     assert_eq!((r1.state, said.state, said.since_unix_s, said.connections), (Pool::Out, Some(Halt::Drained), Some(5), None));
-    assert_eq!(status.notes, ["http/r1 is drained: `lvs-agent enable SERVER` ends it"]);
+    assert_eq!(status.notes, ["http/r1 is drained: restore with `lvs-agent enable SERVER`"]);
     assert_eq!(status.problems, [""; 0]);
 }
 
 #[test]
-fn who_takes_the_last_server_out_of_service_is_warned() {
+fn draining_the_last_server_warns() {
     let mut world = World::well();
     assert_eq!(say(&mut world, "r1", MaintenanceChange::Drain), [""; 0]);
-    let nobody = "service http: no server takes new connections now, and there is no sorry server: new clients get no answer";
+    let nobody = "service http: no server accepts new connections now, and there is no sorry server: new clients will fail";
     assert_eq!(say(&mut world, "r2", MaintenanceChange::Disable), [nobody]);
     assert_eq!(say(&mut world, "r1", MaintenanceChange::Enable), [""; 0]);
-    // The one that is left is down, or its VIP is not ready.
+    // The remaining server is down, or its VIP is not ready.
     world.judges("r1", Verdict::Down);
     assert_eq!(say(&mut world, "r2", MaintenanceChange::Disable), [nobody]);
     world.judges("r1", Verdict::Up);
@@ -45,10 +45,10 @@ fn who_takes_the_last_server_out_of_service_is_warned() {
 }
 
 #[test]
-fn a_scheduler_that_gives_clients_to_a_drained_server_is_told() {
+fn draining_under_a_hash_scheduler_warns() {
     let mut world = World::well();
     for scheduler in [Scheduler::Sh, Scheduler::Mh] {
-        let instead = format!("set its flag {scheduler}-fallback, or disable the server");
+        let instead = format!("set the {scheduler}-fallback flag, or disable the server");
         service(&mut world.state.rules).scheduler = scheduler;
         let told = say(&mut world, "r1", MaintenanceChange::Drain);
         assert!(told[0].ends_with(&instead), "{told:?}");

@@ -1,4 +1,4 @@
-//! Certificates of servers that end soon, and answers that do not come back.
+//! Tests of expiring server certificates and missing NAT return paths.
 
 use super::*;
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
 use std::time::Duration;
 
 #[test]
-fn certificates_that_end_sooner_than_their_check_allows_are_a_problem() {
+fn expiring_server_certificate_is_a_problem() {
     let mut world = World::well();
     let mut check = crate::model::check::http::HttpCheck::from(crate::model::check::http::HttpRequest::get("/"));
     check.tls = Some(crate::model::check::tls::TlsCheck { expiry: Some(Duration::from_secs(86_400)), ..Default::default() });
@@ -24,20 +24,20 @@ fn certificates_that_end_sooner_than_their_check_allows_are_a_problem() {
     said(&mut world, "d2", 12);
     assert_eq!(world.problems(), ["service http: the certificate of r1 ends in 12 days: renew it"]);
     service(&mut world.state.rules).check.as_mut().unwrap().port = Some(8443);
-    assert_eq!(world.problems(), [""; 0], "that was another port's");
+    assert_eq!(world.problems(), [""; 0], "the result was for another port");
 }
 
 #[test]
-fn answers_that_do_not_come_back_are_a_problem_while_the_holder_says_so() {
+fn missing_return_path_counts_only_on_the_holder() {
     let mut world = World::well();
     server_of(&mut world.state.rules, "r1").forward = ForwardMethod::Nat;
     world.says("d1", Sight::Up, 0);
     assert_eq!(world.problems(), [""; 0]);
     world.node("d1").observations.get_mut(&target("http", "r1")).unwrap().reason = Cause::NoReturnPath.into();
     let problems = world.problems();
-    let begins = "service http: answers of r1 to other networks do not come back through the director: ";
+    let begins = "service http: responses from r1 to other networks do not return through the director: ";
     assert!(problems.len() == 1 && problems[0].starts_with(begins), "{problems:?}");
     world.node("d1").holding.clear();
     world.holds("d2", 2, 5_000);
-    assert_eq!(world.problems(), [""; 0], "d2 has not asked yet");
+    assert_eq!(world.problems(), [""; 0], "d2 has not probed yet");
 }

@@ -1,4 +1,4 @@
-//! What a status says of a group that is not where it prefers to be.
+//! Tests of the status of a group that is not on its preferred director.
 
 use super::*;
 use crate::{
@@ -17,7 +17,7 @@ fn misplaced() -> World {
 fn note(world: &World) -> String {
     let notes = world.status().conditions;
     let found =
-        notes.iter().find_map(|note| note.message.strip_prefix("VIP group front is on d1, which it prefers less than d2 ("));
+        notes.iter().find_map(|note| note.message.strip_prefix("VIP group front is on d1, but prefers d2 ("));
     found.unwrap_or_else(|| panic!("{notes:?}")).trim_end_matches(')').to_owned()
 }
 
@@ -27,31 +27,31 @@ fn goes_to(world: &World) -> Vec<String> {
 }
 
 #[test]
-fn it_says_why_a_group_is_not_where_it_prefers_to_be_and_who_gets_it() {
+fn note_explains_why_group_is_not_on_preferred() {
     let mut world = misplaced();
-    assert_eq!(note(&world), "could take it: `lvs-agent switchover front --to d2`");
+    assert_eq!(note(&world), "ready: `lvs-agent switchover front --to d2`");
     assert_eq!(goes_to(&world), [""; 0], "it stays where it is");
     world.state.rules.vips.get_mut(&name("front")).unwrap().preference.preempt_after = Some(Duration::from_secs(300));
-    assert_eq!(note(&world), "gets it back once it has been able to hold it for 5m");
+    assert_eq!(note(&world), "takes it back after being ready for 5m");
     assert_eq!(goes_to(&world), ["d2"]);
     world.node("d2").moved_off.insert(name("front"));
-    let by_hand = "an administrator has moved it away from there: `lvs-agent switchover front --to d2` moves it back";
+    let by_hand = "an administrator moved it away: `lvs-agent switchover front --to d2` moves it back";
     assert_eq!((note(&world).as_str(), goes_to(&world)), (by_hand, vec![]));
     world.node("d2").moved_off.clear();
-    let less = LessFit { fitness: Fitness(500), why: "it does not know the open connections yet".to_owned() };
+    let less = LessFit { fitness: Fitness(500), why: "open connections are not synced yet".to_owned() };
     world.node("d2").less_fit.insert(name("front"), less);
-    let unfilled = "fitness 500 of 1000, it does not know the open connections yet";
+    let unfilled = "fitness 500 of 1000, open connections are not synced yet";
     assert_eq!((note(&world).as_str(), goes_to(&world)), (unfilled, vec![]));
     world.node("d2").less_fit.clear();
     world.node("d2").live = false;
-    assert_eq!((note(&world).as_str(), goes_to(&world)), ("not heard", vec![]));
+    assert_eq!((note(&world).as_str(), goes_to(&world)), ("unreachable", vec![]));
     world.holds("d1", 1, 4_000);
     world.state.rules.vips.get_mut(&name("front")).unwrap().preference.prefer = vec![name("d1"), name("d2")];
-    assert!(!world.status().notes.iter().any(|note| note.contains("prefers")), "it is where it is to be");
+    assert!(!world.status().notes.iter().any(|note| note.contains("prefers")), "it is on its preferred director");
 }
 
 #[test]
-fn by_vrrp_a_master_that_is_less_fit_makes_way_for_who_would_leave_it_alone() {
+fn degraded_vrrp_master_yields_without_preempt() {
     let mut world = World::well();
     world.state.rules.vips.insert(name("inner"), fixture::vip("inner", 9));
     let instance = VrrpInstance { preempt: false, sync: Some(name("both")), ..VrrpInstance::new(5) };
@@ -64,48 +64,48 @@ fn by_vrrp_a_master_that_is_less_fit_makes_way_for_who_would_leave_it_alone() {
         let moves = reliefs(&world.state, &world.view).into_iter().map(|wish| wish.what);
         moves.map(|it| format!("{}: {} -> {}", it.group, it.from, it.to)).collect()
     };
-    assert_eq!(goes(&world), [""; 0], "it is well");
+    assert_eq!(goes(&world), [""; 0], "the MASTER is healthy");
     let less = LessFit { fitness: Fitness(1), why: "reaches 0 of 3 servers of http".to_owned() };
     world.node("d1").less_fit.insert(name("inner"), less.clone());
-    assert_eq!(goes(&world), ["front: d1 -> d2"], "the other one goes along");
+    assert_eq!(goes(&world), ["front: d1 -> d2"], "the other group moves along");
     world.node("d2").less_fit.insert(name("front"), less);
-    assert_eq!(goes(&world), [""; 0], "nobody is well");
+    assert_eq!(goes(&world), [""; 0], "both are degraded");
     world.node("d2").less_fit.clear();
     for group in ["front", "inner"] {
         world.state.rules.vips.get_mut(&name(group)).unwrap().vrrp.as_mut().unwrap().preempt = true;
     }
-    assert_eq!(goes(&world), [""; 0], "d2 takes it by itself");
+    assert_eq!(goes(&world), [""; 0], "d2 preempts by itself");
 }
 
 #[test]
-fn a_director_in_maintenance_and_a_group_without_a_lease_are_left_alone() {
+fn no_relocation_in_maintenance_or_fallback() {
     let mut world = misplaced();
     world.state.rules.vips.get_mut(&name("front")).unwrap().preference.preempt_after = Some(Duration::from_secs(300));
     assert_eq!(goes_to(&world), ["d2"]);
     world.node("d1").holding.insert(name("front"), Holding::Fallback { since_unix_ms: 1 });
-    assert_eq!(goes_to(&world), [""; 0], "no majority could grant it to another one");
+    assert_eq!(goes_to(&world), [""; 0], "without quorum no other director can get the lease");
     world.holds("d1", 1, 4_000);
     world.state.apply(&Command::NodeMaintenance { name: name("d2"), on: true, force: false, at_unix_s: 1 }).unwrap();
     assert_eq!(goes_to(&world), [""; 0]);
 }
 
 #[test]
-fn directors_are_named_up_to_the_one_that_is_to_have_the_group() {
+fn note_lists_directors_up_to_the_first_ready_one() {
     let mut world = misplaced();
     world.state.rules.vips.get_mut(&name("front")).unwrap().preference.prefer = names(&["d9", "r1", "d2", "d3"]);
-    let none = "(no director of this cluster)";
+    let none = "(not a director of this cluster)";
     let said = format!(
-        "VIP group front is on d1, which it prefers less than d9 {none}, r1 {none}, d2 (could take it: `lvs-agent switchover front --to d2`)"
+        "VIP group front is on d1, but prefers d9 {none}, r1 {none}, d2 (ready: `lvs-agent switchover front --to d2`)"
     );
     let notes: Vec<String> = world.status().conditions.into_iter().map(|note| note.message).collect();
     assert!(notes.contains(&said), "{notes:?}");
 }
 
 #[test]
-fn a_director_remembers_what_was_moved_away_from_it_until_it_has_that_again_or_is_emptied() {
+fn manual_move_is_remembered_until_return_or_maintenance() {
     let mut world = misplaced();
     let remembers = |world: &World, holds: bool| remembers_move(&world.state, &name("d2"), &name("front"), holds);
-    assert!(!remembers(&world, false), "nothing would bring it back");
+    assert!(!remembers(&world, false), "nothing would move it back");
     world.state.rules.rebalance.after = Some(Duration::from_secs(300));
     assert_eq!((remembers(&world, false), remembers(&world, true)), (true, false));
     world.state.apply(&Command::NodeMaintenance { name: name("d2"), on: true, force: false, at_unix_s: 1 }).unwrap();

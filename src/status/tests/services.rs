@@ -1,4 +1,4 @@
-//! What a status says of services, their servers and the votes on them.
+//! Tests of the status of services, their servers and votes.
 
 use super::*;
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
 };
 
 #[test]
-fn every_elector_is_told_with_its_word_and_its_age() {
+fn votes_show_each_observers_result_and_age() {
     let mut world = World::well();
     world.says("d1", Sight::Up, 7_500);
     world.says("d2", Sight::Down, NOW_MS + 500);
@@ -34,13 +34,13 @@ fn every_elector_is_told_with_its_word_and_its_age() {
     world.says("d1", Sight::Suspect, 9_999);
     let suspicion = world.server("r1").votes.remove(0);
     assert_eq!((suspicion.state, suspicion.age_ms), (ObservationStatus::Suspect, Some(1)));
-    // A word about what was asked formerly is no word on what is asked now.
+    // A result for a former check does not count for the current one.
     service(&mut world.state.rules).check.as_mut().unwrap().kind = fixture::http("/");
     assert_eq!(world.server("r1").votes[0].state, ObservationStatus::Unknown);
 }
 
 #[test]
-fn without_who_cannot_ask_the_others_decide_and_not_without_who_runs_late() {
+fn unable_observer_is_replaced_but_late_one_is_not() {
     let mut world = World::well();
     world.says("d1", Sight::Up, 7_500);
     world.says("d2", Sight::Unable, 7_500);
@@ -52,7 +52,7 @@ fn without_who_cannot_ask_the_others_decide_and_not_without_who_runs_late() {
 }
 
 #[test]
-fn where_gossip_says_only_that_a_server_is_up_this_node_knows_more_of_its_own_vote() {
+fn own_vote_has_details_that_the_bitmap_lacks() {
     let mut world = World::well();
     let (r1, numbering) = (target("http", "r1"), std::sync::Arc::new(verdict::Numbering::of(&world.state.rules)));
     let service = &world.state.rules.services[&r1.service];
@@ -72,7 +72,7 @@ fn where_gossip_says_only_that_a_server_is_up_this_node_knows_more_of_its_own_vo
 }
 
 #[test]
-fn a_verdict_is_the_committed_one_with_its_votes() {
+fn status_shows_the_committed_verdict() {
     let mut world = World::well();
     world.judges("r1", Verdict::Down);
     let r1 = world.server("r1");
@@ -89,7 +89,7 @@ fn a_verdict_is_the_committed_one_with_its_votes() {
 }
 
 #[test]
-fn a_server_without_its_vip_is_out_unless_it_has_no_agent() {
+fn server_without_vip_is_out_unless_agentless() {
     let mut world = World::well();
     world.places("r1", Err("no right".to_owned()));
     assert_eq!((world.server("r1").state, world.server("r1").in_place), (Pool::Out, false));
@@ -98,7 +98,7 @@ fn a_server_without_its_vip_is_out_unless_it_has_no_agent() {
 }
 
 #[test]
-fn what_this_director_does_counts_more_than_what_it_should() {
+fn local_decisions_override_derived_ones() {
     let mut world = World::well();
     world.decides("r1", Presence::Out(OutReason::NotHolder));
     world.decides("r2", Presence::In { weight: Weight(1) });
@@ -114,7 +114,7 @@ fn what_this_director_does_counts_more_than_what_it_should() {
 }
 
 #[test]
-fn of_a_service_that_gives_way_to_its_sorry_server_nodes_that_do_not_forward_say_so_too() {
+fn non_forwarding_nodes_show_the_sorry_server() {
     let mut world = World::well();
     let sorry_server = Some(server_of(&mut world.state.rules, "r1").clone());
     let quorum = Some(PoolQuorum { weight: 2, hysteresis: 0 });
@@ -129,7 +129,7 @@ fn of_a_service_that_gives_way_to_its_sorry_server_nodes_that_do_not_forward_say
 }
 
 #[test]
-fn nodes_that_do_not_forward_say_that_directors_keep_a_server_in_by_the_floor() {
+fn non_forwarding_nodes_show_the_floor() {
     let mut world = World::well();
     ["r1", "r2"].into_iter().for_each(|server| world.judges(server, Verdict::Down));
     let chosen = "; each director chooses which of the failed servers stay";
@@ -138,12 +138,12 @@ fn nodes_that_do_not_forward_say_that_directors_keep_a_server_in_by_the_floor() 
         "no current result; at the last verdict: 2 of 3; kept in, or too few servers of this pool would remain (`floor`){chosen}"
     );
     assert_eq!(told, [(Pool::In, kept), (Pool::Out, format!("no current result; at the last verdict: 2 of 3{chosen}"))]);
-    assert_eq!(world.status().conditions[0].message, "service http has no healthy server; `floor` keeps a dead one in");
+    assert_eq!(world.status().conditions[0].message, "service http has no healthy server; `floor` keeps a failed one in rotation");
 }
 
 #[test]
-fn a_service_without_a_server_in_its_pool_is_a_problem() {
-    let empty = ["service http has no healthy server, and no server in its pool: see `lvs-agent status --service http`"];
+fn empty_pool_is_a_problem() {
+    let empty = ["service http has no healthy server, and none in rotation: see `lvs-agent status --service http`"];
     let mut world = World::well();
     service(&mut world.state.rules).when_down.floor = Some(Floor::Servers(0));
     world.judges("r1", Verdict::Down);
@@ -159,7 +159,7 @@ fn a_service_without_a_server_in_its_pool_is_a_problem() {
 }
 
 #[test]
-fn of_a_large_cluster_services_with_a_server_that_is_out_are_listed_and_any_that_is_asked_for() {
+fn large_cluster_lists_only_affected_services() {
     let mut world = World::well();
     let like = service(&mut world.state.rules).clone();
     for n in 0..5001 {
@@ -174,7 +174,7 @@ fn of_a_large_cluster_services_with_a_server_that_is_out_are_listed_and_any_that
     assert_eq!(status.services.iter().map(|service| service.name.as_str()).collect::<Vec<_>>(), ["http"]);
     let asked = world.status_of(Some(&name("s4711")));
     assert_eq!((asked.services.len(), asked.services[0].name.as_str(), asked.counts), (1, "s4711", status.counts));
-    // When all are out, as many are listed as there is room for, and problems are not a thousand lines.
+    // When all are out, as many as fit are listed, and `problems` stays short.
     world.places("r1", Err("no right".to_owned()));
     world.places("r2", Err("no right".to_owned()));
     let status = world.status();

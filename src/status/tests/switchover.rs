@@ -1,4 +1,4 @@
-//! Where VIP groups may be moved, and why not.
+//! Tests of switchover targets and refusals.
 
 use super::*;
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
 };
 
 impl World {
-    /// `front` to `to`, or all that `me` holds: each with its new holder; or the error.
+    /// Plans a switchover, and returns each group with its new holder.
     fn moves(&self, group: Option<&str>, to: Option<&str>) -> Result<Vec<(String, String)>, AdminError> {
         let moved = self.look(|sources| moves(sources, group.map(name).as_ref(), to.map(name).as_ref(), false))?;
         Ok(moved.into_iter().map(|moved| (moved.group.to_string(), moved.to.unwrap().to_string())).collect())
@@ -24,7 +24,7 @@ fn front_to(node: &str) -> Vec<(String, String)> {
 }
 
 #[test]
-fn a_group_goes_where_it_is_wanted_or_to_who_can_take_it() {
+fn group_goes_to_requested_or_available_director() {
     let mut world = World::well();
     world.is_free("d2", "front");
     for (group, to) in [(None, None), (None, Some("d2")), (Some("front"), None), (Some("front"), Some("d2"))] {
@@ -32,9 +32,9 @@ fn a_group_goes_where_it_is_wanted_or_to_who_can_take_it() {
     }
     assert_eq!(world.moves(Some("front"), Some("d1")), Ok(front_to("d1")), "it is there already");
     for (group, to, why) in [
-        (Some("back"), None, "no VIP group is called back: there are front"),
-        (Some("front"), Some("d9"), "no node is called d9"),
-        (Some("front"), Some("r1"), "r1 is no director"),
+        (Some("back"), None, "no VIP group is named back: known groups: front"),
+        (Some("front"), Some("d9"), "no node is named d9"),
+        (Some("front"), Some("r1"), "r1 is not a director"),
     ] {
         let error = world.moves(group, to).unwrap_err();
         assert!(matches!(&error, AdminError::Invalid(said) if said.contains(why)), "{error}");
@@ -42,7 +42,7 @@ fn a_group_goes_where_it_is_wanted_or_to_who_can_take_it() {
 }
 
 #[test]
-fn who_cannot_take_it_or_would_give_it_back_is_refused_with_the_reason() {
+fn unavailable_or_degraded_target_is_refused() {
     let mut world = World::well();
     world.is_free("d2", "front");
     let less = LessFit { fitness: Fitness(333), why: "reaches 1 of 3 servers of http".to_owned() };
@@ -55,20 +55,20 @@ fn who_cannot_take_it_or_would_give_it_back_is_refused_with_the_reason() {
     assert!(refused(&world, Some("d2")).ends_with(&format!("than d1, and would hand it over again: {why}")));
     assert_eq!(refused(&world, None), format!("no other director can take VIP group front from d1 now: d2: {why}"));
     let emptied = world.look(|sources| moves_off(sources, &name("d1"), false)).unwrap();
-    assert_eq!(emptied[0].to, Some(name("d2")), "who is to be empty is no choice");
+    assert_eq!(emptied[0].to, Some(name("d2")), "an evacuation accepts a degraded target");
     let next = |world: &World| world.look(|sources| successor(sources, &name("front"))).and_then(|next| next.to);
-    assert_eq!(next(&world), Some(name("d2")), "nor is who fails");
+    assert_eq!(next(&world), Some(name("d2")), "so does a failover");
     world.node("d2").obstacles.insert(name("front"), "no interface eth9".to_owned());
     assert_eq!(refused(&world, Some("d2")), "d2 cannot take VIP group front now: no interface eth9");
     assert_eq!(world.vip().cannot_hold, [(name("d2"), "no interface eth9".to_owned())].into());
-    assert!(world.look(|sources| moves_off(sources, &name("d1"), true)).is_err(), "by a lease nobody else is there");
+    assert!(world.look(|sources| moves_off(sources, &name("d1"), true)).is_err(), "a lease has no non-member successor");
     assert_eq!(next(&world), None);
     world.node("d1").holding.insert(name("front"), Holding::Fallback { since_unix_ms: 1 });
     assert!(matches!(world.moves(Some("front"), None), Err(AdminError::NoQuorum(_))));
 }
 
 #[test]
-fn by_vrrp_the_router_of_the_highest_priority_follows() {
+fn vrrp_successor_has_the_highest_priority() {
     let mut world = World::well();
     world.state.rules.vips.get_mut(&name("front")).unwrap().vrrp = Some(VrrpInstance::new(5));
     world.node("d1").holding.insert(name("front"), Holding::Master { since_unix_ms: 1, priority: 150, rivals: 0 });
@@ -83,12 +83,12 @@ fn by_vrrp_the_router_of_the_highest_priority_follows() {
     for to in [None, Some("d2")] {
         assert_eq!(world.moves(Some("front"), to), Ok(front_to("d2")));
     }
-    let Err(AdminError::Refused(why)) = world.moves(Some("front"), Some("d3")) else { panic!("it would not follow") };
-    assert!(why.ends_with("d2 does, with priority 140; see `priorities` in the cluster file"), "{why}");
+    let Err(AdminError::Refused(why)) = world.moves(Some("front"), Some("d3")) else { panic!("d3 would not take over") };
+    assert!(why.ends_with("d2 would, with priority 140; see `priorities` in the cluster file"), "{why}");
 }
 
 #[test]
-fn by_vrrp_a_router_that_is_no_member_may_follow_by_force() {
+fn force_yields_to_a_non_member_vrrp_router() {
     let mut world = World::well();
     world.state.rules.vips.get_mut(&name("front")).unwrap().vrrp = Some(VrrpInstance::new(5));
     world.node("d1").holding.insert(name("front"), Holding::Master { since_unix_ms: 1, priority: 150, rivals: 0 });
@@ -97,9 +97,9 @@ fn by_vrrp_a_router_that_is_no_member_may_follow_by_force() {
     let to_strangers = vec![MoveByHand { group: name("front"), from: name("d1"), to: None }];
     let asked = |to: Option<&str>, force| world.look(|sources| moves(sources, Some(&front), to.map(name).as_ref(), force));
     assert_eq!(asked(None, true), Ok(to_strangers.clone()));
-    assert!(matches!(asked(Some("d2"), true), Err(AdminError::Refused(_))), "it would not follow");
-    let Err(AdminError::Refused(why)) = asked(None, false) else { panic!("nobody is known to follow") };
-    assert!(why.ends_with("is not known; if there is one, `lvs-agent switchover front --force`"), "{why}");
+    assert!(matches!(asked(Some("d2"), true), Err(AdminError::Refused(_))), "d2 would not take over");
+    let Err(AdminError::Refused(why)) = asked(None, false) else { panic!("no successor is known") };
+    assert!(why.ends_with("would take over; if there is one, `lvs-agent switchover front --force`"), "{why}");
     let emptied = |force| world.look(|sources| moves_off(sources, &name("d1"), force));
     assert!(matches!(emptied(false), Err(AdminError::Refused(_))));
     assert_eq!(emptied(true), Ok(to_strangers));

@@ -1,10 +1,10 @@
-//! What a status says of VIPs that nobody holds, that are held by fallback, or that not every director could take over.
+//! Tests of VIPs that are unheld, held in fallback mode, or that some director could not take over.
 
 use super::*;
 use crate::model::NodeNetwork;
 
 #[test]
-fn what_keeps_directors_from_a_vip_is_told_with_their_names() {
+fn unheld_vip_lists_each_directors_blocker() {
     let mut world = World::well();
     assert_eq!(world.vip().why_unheld, None);
     for node in ["d1", "d2"] {
@@ -13,14 +13,14 @@ fn what_keeps_directors_from_a_vip_is_told_with_their_names() {
     }
     assert_eq!(
         world.problems(),
-        ["no node holds VIP group front: d1: no interface eth9; d2: no interface eth9: see `lvs-agent explain front`"]
+        ["VIP group front has no active director: d1: no interface eth9; d2: no interface eth9: see `lvs-agent explain front`"]
     );
     world.node("d2").live = false;
-    assert_eq!(world.vip().why_unheld.as_deref(), Some("d1: no interface eth9; d2: not heard"));
+    assert_eq!(world.vip().why_unheld.as_deref(), Some("d1: no interface eth9; d2: unreachable"));
 }
 
 #[test]
-fn a_held_vip_that_a_director_could_not_take_over_is_a_problem() {
+fn standby_without_the_interface_is_a_problem() {
     let mut world = World::well();
     for (node, interface) in [("d1", "eth0"), ("d2", "eth1")] {
         world.node(node).network = Some(NodeNetwork { interfaces: [interface.to_owned()].into(), ..NodeNetwork::default() });
@@ -30,7 +30,7 @@ fn a_held_vip_that_a_director_could_not_take_over_is_a_problem() {
 }
 
 #[test]
-fn a_kernel_module_that_a_director_cannot_load_is_a_problem_before_it_holds_the_vip() {
+fn standby_without_a_kernel_module_is_a_problem() {
     let mut world = World::well();
     let network = NodeNetwork { interfaces: ["eth0".to_owned()].into(), ..NodeNetwork::default() };
     world.node("d2").network = Some(NodeNetwork { missing_modules: ["ip_vs_wlc".to_owned()].into(), ..network });
@@ -40,22 +40,22 @@ fn a_kernel_module_that_a_director_cannot_load_is_a_problem_before_it_holds_the_
 }
 
 #[test]
-fn without_a_majority_of_the_voters_or_a_director_that_is_the_cause() {
+fn unheld_vip_names_lost_quorum_or_missing_director() {
     let mut world = World::well();
     world.node("d1").holding.insert(name("front"), Holding::NotHeld);
     for node in ["d2", "r1"] {
         world.node(node).live = false;
     }
     let why = world.vip().why_unheld.unwrap();
-    assert_eq!(why, "no majority of the voters is heard (d2, r1 not); d1: asks the voters for it; d2: not heard");
+    assert_eq!(why, "no quorum (d2, r1 unreachable); d1: requesting the lease; d2: unreachable");
     for node in world.state.nodes.values_mut() {
         node.roles = Roles::new([Role::RealServer]).unwrap();
     }
-    assert_eq!(world.vip().why_unheld.as_deref(), Some("no node has the role director"));
+    assert_eq!(world.vip().why_unheld.as_deref(), Some("no node has the director role"));
 }
 
 #[test]
-fn a_vip_that_is_a_members_address_is_a_problem_as_long_as_it_is_applied() {
+fn vip_equal_to_a_member_address_is_a_problem() {
     let mut world = World::well();
     let front = world.state.rules.vips.get_mut(&name("front")).unwrap();
     front.addresses = [host(22)].into();
@@ -64,13 +64,13 @@ fn a_vip_that_is_a_members_address_is_a_problem_as_long_as_it_is_applied() {
 }
 
 #[test]
-fn a_director_could_take_a_vip_when_it_is_heard_in_service_and_nothing_is_in_its_way() {
+fn could_hold_needs_a_reachable_unblocked_director() {
     let mut world = World::well();
     let could = |world: &World| world.vip().could_hold.unwrap().iter().map(ToString::to_string).collect::<Vec<_>>();
-    assert_eq!(could(&world), [""; 0], "d1 holds it, d2 has not said anything of it yet");
+    assert_eq!(could(&world), [""; 0], "d1 holds it, and d2 has not reported on it yet");
     world.node("d2").holding.insert(name("front"), Holding::NotHeld);
     assert_eq!(could(&world), ["d2"]);
-    world.node("d2").obstacles.insert(name("front"), "its kernel does not have the rules yet".to_owned());
+    world.node("d2").obstacles.insert(name("front"), "the kernel is not programmed yet".to_owned());
     assert_eq!(could(&world), [""; 0]);
     world.node("d2").obstacles.clear();
     world.node("d2").facts.as_mut().unwrap().withdrawn = true;
@@ -78,11 +78,11 @@ fn a_director_could_take_a_vip_when_it_is_heard_in_service_and_nothing_is_in_its
     world.node("d2").facts.as_mut().unwrap().withdrawn = false;
     world.node("d2").live = false;
     world.node("r1").holding.insert(name("front"), Holding::NotHeld);
-    assert_eq!(could(&world), [""; 0], "r1 is no director");
+    assert_eq!(could(&world), [""; 0], "r1 is not a director");
 }
 
 #[test]
-fn a_vip_that_is_held_without_a_majority_is_a_problem_and_a_lease_counts_before_it() {
+fn fallback_is_a_problem_and_a_lease_outranks_it() {
     let mut world = World::well();
     world.node("d1").holding.clear();
     world.node("d2").holding.insert(name("front"), Holding::Fallback { since_unix_ms: 4_000 });
@@ -90,7 +90,7 @@ fn a_vip_that_is_held_without_a_majority_is_a_problem_and_a_lease_counts_before_
     let vip = &said.vips[0];
     assert_eq!((vip.mode, vip.holder.clone(), vip.epoch, vip.held_ms), (VipMode::Fallback, Some(name("d2")), None, Some(6_000)));
     let told =
-        "d2 holds VIP group front by fallback, without a majority of the voters, for 6 s: bring back a majority of the voters";
+        "VIP group front has been active on d2 in fallback mode (without quorum) for 6 s: restore a majority of the voters";
     assert_eq!(said.problems, [told]);
     world.holds("d1", 1, 1_000);
     assert_eq!((world.status().vips[0].mode, world.status().vips[0].holder.clone()), (VipMode::Lease, Some(name("d1"))));

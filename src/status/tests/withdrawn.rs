@@ -1,9 +1,9 @@
-//! What a status says of nodes that an administrator has taken out of service.
+//! Tests of the status of withdrawn nodes.
 
 use super::*;
 
 #[test]
-fn a_node_that_was_withdrawn_is_one_problem_on_the_others() {
+fn withdrawn_node_is_one_problem_on_other_nodes() {
     let mut world = World::well();
     world.places("r1", Err("withdrawn by an administrator".to_owned()));
     assert_eq!(world.problems().len(), 1, "{:?}", world.problems());
@@ -11,7 +11,7 @@ fn a_node_that_was_withdrawn_is_one_problem_on_the_others() {
     let said = "node r1 is withdrawn: `systemctl restart lvs-agent` there (or a reboot) puts it back in service";
     assert_eq!(world.problems(), [said]);
     assert!(world.status().nodes.iter().any(|node| node.withdrawn && node.name == name("r1")));
-    // A director says it of itself in words of its own.
+    // A withdrawn node reports itself through a separate condition.
     world.node("r1").facts.as_mut().unwrap().withdrawn = false;
     world.places("r1", Ok(()));
     world.node("d1").facts.as_mut().unwrap().withdrawn = true;

@@ -1,4 +1,4 @@
-//! Warnings about rules that IPVS cannot carry out as they read. Pure.
+//! Warns about settings that IPVS cannot implement as written.
 
 use super::{LOOKED_AT, WarningInput};
 use crate::{
@@ -13,7 +13,7 @@ impl WarningInput<'_> {
         rules.services.values().flat_map(|service| of_service(service)).take(LOOKED_AT).collect()
     }
 
-    /// The agent leads IPVS into a VRF only for servers on the director's own networks.
+    /// The agent routes IPVS traffic into a VRF only for servers on the director's own networks.
     fn outside_vrf(&self, rules: &RuleSet, service: &Service) -> Option<Warning> {
         let group = rules.vips.get(&service.vip)?;
         self.directors().filter(|name| group.preference.allows(name)).find_map(|name| {
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn a_vrf_warns_of_servers_behind_a_router() {
+    fn vrf_warns_of_servers_behind_a_router() {
         let (state, mut view) = well();
         network(&mut view, "d1").in_vrf = ["eth0".to_owned()].into();
         for (lan, warns) in [("0.0.0.0/0", false), ("203.0.113.0/24", true)] {

@@ -1,4 +1,4 @@
-//! Warns of checks that get an observer blocked by MySQL. Pure.
+//! Warns about checks that make MySQL block the checker.
 
 use super::LOOKED_AT;
 use crate::{

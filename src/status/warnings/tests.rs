@@ -1,4 +1,4 @@
-//! Which rules are warned of, and how it reads.
+//! Tests of configuration warnings and their wording.
 
 use super::*;
 use crate::{
@@ -7,7 +7,7 @@ use crate::{
     rules::fixture::{cluster, host, joined, name, server_of, service, web},
 };
 
-/// d1 and d2 with eth0, r1 and r2; all are heard, d1 holds `front`.
+/// d1 and d2 with eth0, plus r1 and r2. All are reachable, and d1 holds `front`.
 pub(super) fn well() -> (ClusterState, ClusterView) {
     let state = cluster();
     let node = |name: &NodeName| {
@@ -35,13 +35,13 @@ pub(super) fn said(rules: &RuleSet, state: &ClusterState, view: &ClusterView) ->
 }
 
 #[test]
-fn rules_that_fit_the_cluster_are_not_warned_of() {
+fn matching_configuration_has_no_warnings() {
     let (state, view) = well();
     assert_eq!(said(&web(), &state, &view), [""; 0]);
 }
 
 #[test]
-fn directors_that_are_none_are_named_and_so_is_a_group_that_nobody_can_hold() {
+fn unknown_directors_in_prefer_or_only_warn() {
     let (state, view) = well();
     let mut rules = web();
     let group = rules.vips.get_mut(&name("front")).unwrap();
@@ -55,7 +55,7 @@ fn directors_that_are_none_are_named_and_so_is_a_group_that_nobody_can_hold() {
 }
 
 #[test]
-fn directors_that_know_no_interface_to_tell_of_connections_by_are_named() {
+fn director_without_sync_interface_warns() {
     let (state, mut view) = well();
     let mut rules = web();
     rules.ipvs.sync = Some(ConnectionSync::default());
@@ -70,7 +70,7 @@ fn directors_that_know_no_interface_to_tell_of_connections_by_are_named() {
 }
 
 #[test]
-fn a_server_without_an_agent_is_named_with_its_address_unless_it_is_said_to_have_none() {
+fn server_without_member_warns_unless_agentless() {
     let (state, view) = well();
     let mut rules = web();
     server_of(&mut rules, "r2").address = host(99);
@@ -82,18 +82,18 @@ fn a_server_without_an_agent_is_named_with_its_address_unless_it_is_said_to_have
 }
 
 #[test]
-fn a_server_on_a_node_that_is_no_real_server_is_named_with_what_to_do() {
+fn server_on_node_without_the_role_warns() {
     let (mut state, view) = well();
     state.apply(&joined("w1", 23, Role::Witness)).unwrap();
     let mut rules = web();
     server_of(&mut rules, "r2").address = host(23);
     let found = said(&rules, &state, &view);
     assert!(found[0].contains("w1 is no real server (witness)"), "{found:?}");
-    assert!(found[0].ends_with("`lvs-agent node rename-roles w1 --roles witness,real-server`"), "{found:?}");
+    assert!(found[0].ends_with("`lvs-agent node set-roles w1 --roles witness,real-server`"), "{found:?}");
 }
 
 #[test]
-fn an_interface_that_no_director_has_is_told_with_those_that_they_have() {
+fn interface_missing_on_all_directors_warns() {
     let (state, mut view) = well();
     network(&mut view, "d2").interfaces.insert("eth1".to_owned());
     assert_eq!(
@@ -109,7 +109,7 @@ fn an_interface_that_no_director_has_is_told_with_those_that_they_have() {
 }
 
 #[test]
-fn what_is_not_known_of_directors_is_not_warned_of() {
+fn unknown_director_state_causes_no_warning() {
     let (state, mut view) = well();
     network(&mut view, "d1").more = true;
     let found = warnings(&on("eth9"), &state, &view);
@@ -121,7 +121,7 @@ fn what_is_not_known_of_directors_is_not_warned_of() {
 }
 
 #[test]
-fn a_director_that_could_not_take_over_is_named() {
+fn interface_missing_on_one_director_warns() {
     let (state, mut view) = well();
     network(&mut view, "d1").interfaces.insert("eth1".to_owned());
     let found = said(&on("eth1"), &state, &view);
@@ -133,7 +133,7 @@ fn a_director_that_could_not_take_over_is_named() {
 }
 
 #[test]
-fn a_directors_own_interface_counts_more_than_the_files() {
+fn interface_mapping_overrides_the_cluster_file() {
     let (state, mut view) = well();
     for node in ["d1", "d2"] {
         network(&mut view, node).vips_on = Some("eth0".to_owned());
@@ -145,7 +145,7 @@ fn a_directors_own_interface_counts_more_than_the_files() {
 }
 
 #[test]
-fn a_vip_that_is_a_hosts_address_names_the_host() {
+fn vip_equal_to_a_host_address_warns() {
     let (state, mut view) = well();
     let mut rules = web();
     rules.vips.get_mut(&name("front")).unwrap().addresses = [host(21), host(77)].into();
@@ -162,7 +162,7 @@ fn a_vip_that_is_a_hosts_address_names_the_host() {
     for node in ["r1", "r2"] {
         view.nodes.get_mut(&name(node)).unwrap().live = false;
     }
-    assert_eq!(hosts(&view), ["192.0.2.21 r1"], "a member that is off comes back");
+    assert_eq!(hosts(&view), ["192.0.2.21 r1"], "an offline member may return");
 }
 
 #[test]
@@ -180,7 +180,7 @@ fn long_lists_are_cut() {
 }
 
 #[test]
-fn a_vip_in_no_network_of_its_interface_is_named_with_the_networks_that_there_are() {
+fn vip_outside_the_interface_networks_warns() {
     let (state, mut view) = well();
     let lan = |networks: &[&str]| Lan {
         mac: Mac([2, 0, 0, 0, 0, 11]),
@@ -212,12 +212,12 @@ fn a_vip_in_no_network_of_its_interface_is_named_with_the_networks_that_there_ar
 }
 
 #[test]
-fn a_module_that_directors_or_real_servers_lack_is_named_once_with_them() {
+fn missing_kernel_module_warns_once() {
     let (state, mut view) = well();
     for node in ["d1", "d2", "r1"] {
         network(&mut view, node).missing_modules = ["ip_vs_mh".to_owned(), "ipip".to_owned()].into();
     }
-    assert_eq!(said(&web(), &state, &view), [""; 0], "nobody needs them");
+    assert_eq!(said(&web(), &state, &view), [""; 0], "no service needs them");
     let mut rules = web();
     rules.services.values_mut().for_each(|service| service.scheduler = Scheduler::Mh);
     server_of(&mut rules, "r1").forward = ForwardMethod::Tun(Tunnel::Ipip);
@@ -228,7 +228,7 @@ fn a_module_that_directors_or_real_servers_lack_is_named_once_with_them() {
         "{found:?}"
     );
     assert!(found[1].starts_with("service http: it needs the kernel module ipip, which r1 cannot load; install"), "{found:?}");
-    // By GUE packets need the same device, and the port besides.
+    // GUE needs the same device, and also the fou module.
     server_of(&mut rules, "r1").forward = ForwardMethod::Tun(Tunnel::Gue { port: 6080, checksum: TunnelChecksum::None });
     network(&mut view, "r1").missing_modules = ["fou", "ip_gre", "ipip"].map(str::to_owned).into();
     let found = said(&rules, &state, &view);
@@ -237,12 +237,12 @@ fn a_module_that_directors_or_real_servers_lack_is_named_once_with_them() {
 }
 
 #[test]
-fn observers_that_cannot_run_a_script_are_named_and_whether_others_can() {
+fn observers_without_scripts_warn() {
     let (mut state, mut view) = well();
     let mut rules = web();
     let kind = CheckKind::script(name("up"), Vec::new(), false);
     service(&mut rules).check.as_mut().unwrap().kind = kind;
-    assert_eq!(said(&rules, &state, &view), [""; 0], "agents that say nothing of it can");
+    assert_eq!(said(&rules, &state, &view), [""; 0], "agents are assumed to run scripts by default");
     let lacks = |view: &mut ClusterView, node: &str| {
         let facts = Facts {
             roles: Roles::new([Role::Witness]).unwrap(),
@@ -276,7 +276,7 @@ fn observers_that_cannot_run_a_script_are_named_and_whether_others_can() {
 }
 
 #[test]
-fn probes_that_are_to_leave_by_an_interface_that_a_director_lacks_are_warned_of() {
+fn missing_probe_source_interface_warns() {
     let (state, mut view) = well();
     let mut rules = web();
     service(&mut rules).check.as_mut().unwrap().source.interface = Some("eth1".to_owned());
@@ -286,11 +286,11 @@ fn probes_that_are_to_leave_by_an_interface_that_a_director_lacks_are_warned_of(
         Warning::ObserversLackInterface { service: name("http"), interface: "eth1".to_owned(), nodes: vec![name("d2")] };
     assert_eq!(found, [expected]);
     network(&mut view, "d2").more = true;
-    assert!(warnings(&rules, &state, &view).is_empty(), "it may have more than it tells");
+    assert!(warnings(&rules, &state, &view).is_empty(), "its interface list may be truncated");
 }
 
 #[test]
-fn observers_without_an_address_from_which_a_server_is_asked_are_named_unless_others_take_their_place() {
+fn missing_probe_source_address_warns_unless_replaced() {
     let (mut state, mut view) = well();
     let mut rules = web();
     let lacking = |rules: &RuleSet, state: &ClusterState, view: &ClusterView| -> Vec<String> {
@@ -310,7 +310,7 @@ fn observers_without_an_address_from_which_a_server_is_asked_are_named_unless_ot
     state.apply(&joined("w1", 23, Role::Witness)).unwrap();
     let witness = NodeNetwork { addresses: [v6(23)].into(), ..NodeNetwork::default() };
     view.nodes.insert(name("w1"), NodeView { live: true, network: Some(witness), ..NodeView::default() });
-    assert_eq!(lacking(&rules, &state, &view), [""; 0], "w1 asks in place of r2");
+    assert_eq!(lacking(&rules, &state, &view), [""; 0], "w1 replaces r2");
 
     let inner = |last: u8| IpAddr::from([10, 1, 0, last]);
     service(&mut rules).check.as_mut().unwrap().source.bind = Some(ProbeAddress { address: inner(0), prefix: 24 });
@@ -322,12 +322,12 @@ fn observers_without_an_address_from_which_a_server_is_asked_are_named_unless_ot
 }
 
 #[test]
-fn a_sysctl_that_the_kernels_of_directors_lack_is_named_once_with_them() {
+fn missing_ipvs_sysctl_warns_once() {
     let (state, mut view) = well();
     let mut rules = web();
     rules.ipvs.all =
         [("conntrack", "1"), ("est_nice", "5"), ("tcp_timeout", "900")].map(|(k, v)| (k.to_owned(), v.to_owned())).into();
-    assert_eq!(said(&rules, &state, &view), [""; 0], "nobody has said which it has");
+    assert_eq!(said(&rules, &state, &view), [""; 0], "no director has reported its sysctls");
     for node in ["d1", "d2", "r1"] {
         network(&mut view, node).ipvs_sysctls = ["conntrack".to_owned()].into();
     }
@@ -339,7 +339,7 @@ fn a_sysctl_that_the_kernels_of_directors_lack_is_named_once_with_them() {
 }
 
 #[test]
-fn settings_of_ipvs_for_a_director_that_does_not_exist_are_named() {
+fn ipvs_settings_for_unknown_director_warn() {
     let (state, view) = well();
     let mut rules = web();
     rules.ipvs.nodes = ["d2", "d22", "r1"].map(|node| (name(node), [("conntrack".to_owned(), "1".to_owned())].into())).into();
@@ -352,7 +352,7 @@ fn settings_of_ipvs_for_a_director_that_does_not_exist_are_named() {
 }
 
 #[test]
-fn a_server_whose_interface_takes_less_than_directors_send_by_its_tunnel_is_named() {
+fn small_tunnel_mtu_warns() {
     let (state, mut view) = well();
     let mut rules = web();
     for node in ["d1", "d2", "r1", "r2"] {

@@ -1,5 +1,5 @@
-//! Sends real servers the first packet of a connection to a VIP, or an echo request, by the way that IPVS would, and hears what they say:
-//! also on the director that holds the VIP, where the kernel itself drops packets that come from it.
+//! Sends real servers a SYN or echo request for a VIP, as IPVS would forward it, and captures the
+//! replies. This also works on the VIP's holder, whose kernel drops packets from the VIP.
 
 use crate::{
     guard::io::arp_probe,
@@ -22,15 +22,13 @@ use std::{
 };
 use tokio::time::{Instant, timeout_at};
 
-/// How often a server is asked that does not answer: a packet may be lost.
+/// Attempts per server, since a packet may be lost.
 const ROUNDS: u32 = 3;
-/// For how long answers to a round are waited for.
+/// The timeout of each attempt.
 const ROUND: Duration = Duration::from_millis(250);
 
-/// What became of a question by each path. `addresses`: this machine's; `vips`: none of them is a source.
-///
-/// # Errors
-/// Nothing can be heard here.
+/// Probes each path. `addresses` are this machine's; `vips` are never used as a source. Fails if
+/// replies cannot be captured.
 pub async fn ask(paths: &[Path], addresses: &[InstalledAddress], vips: &BTreeSet<IpAddr>) -> io::Result<Vec<Seen>> {
     let own: Vec<InstalledAddress> =
         addresses.iter().filter(|own| !vips.contains(&own.address) && own.interface != "lo").cloned().collect();
@@ -41,7 +39,7 @@ pub async fn ask(paths: &[Path], addresses: &[InstalledAddress], vips: &BTreeSet
     let mut ways = BTreeMap::new();
     for (at, path) in paths.iter().enumerate() {
         if addresses.iter().any(|own| own.address == path.server) {
-            seen[at] = Seen::Answers; // this director is the server, and IPVS hands packets to itself
+            seen[at] = Seen::Answers; // this director is the server, so IPVS delivers locally
             continue;
         }
         match way(path, &mut own, &neighbours, base.wrapping_add(u32::try_from(at).unwrap_or(0))) {
@@ -51,7 +49,7 @@ pub async fn ask(paths: &[Path], addresses: &[InstalledAddress], vips: &BTreeSet
     }
     let ear = Ear::open()?;
     exchange(&ear, &ways, base, &mut seen, false).await?;
-    // Only what carries a packet within a packet may be too narrow for it.
+    // Only tunnels add headers, so only they need the MTU test.
     ways.retain(|at, way| way.is_tunnel() && seen[*at] == Seen::Answers);
     let mut of_long = vec![Seen::Silence; paths.len()];
     exchange(&ear, &ways, base, &mut of_long, true).await?;
@@ -88,7 +86,7 @@ async fn exchange(ear: &Ear, ways: &BTreeMap<usize, Way>, base: u32, seen: &mut 
     Ok(())
 }
 
-/// The Ethernet addresses of servers that are reached without a tunnel, or that may be dead.
+/// Resolves the MACs of servers that are reached without a tunnel, or that may be dead.
 async fn neighbours(paths: &[Path], own: &[InstalledAddress]) -> BTreeMap<IpAddr, Mac> {
     let mut asked = BTreeMap::<&str, BTreeSet<IpAddr>>::new();
     for path in paths.iter().filter(|path| path.is_down || !matches!(path.way, ForwardMethod::Tun(_))) {
@@ -105,12 +103,12 @@ async fn neighbours(paths: &[Path], own: &[InstalledAddress]) -> BTreeMap<IpAddr
 
 fn way(path: &Path, own: &mut OwnLinks, neighbours: &BTreeMap<IpAddr, Mac>, sequence: u32) -> Result<Way, Seen> {
     if path.is_down && !neighbours.contains_key(&path.server) {
-        return Err(Seen::NoNeighbour); // the whole machine may be off, or is beyond a router
+        return Err(Seen::NoNeighbour); // the machine may be off, or behind a router
     }
     let vip = path.to.address();
-    // Where the VIP is on another network than the server, the answer takes the way of those to clients.
+    // If the VIP is on another network than the server, the reply is routed like those to clients.
     let from = source(own.addresses(), path.way, vip, vip)
-        .ok_or_else(|| Seen::Unasked(format!("it has no address of the family of {vip} itself")))?;
+        .ok_or_else(|| Seen::Unasked(format!("no local address of the same family as {vip}")))?;
     let segment = Segment { from, to: path.to, sequence, is_end: false };
     Way::to(path.server, path.way, segment, own, neighbours.get(&path.server).copied()).map_err(|error| match error {
         NoWay::NoNeighbour => Seen::NoNeighbour,

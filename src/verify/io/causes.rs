@@ -1,4 +1,4 @@
-//! Reads the settings from which `causes` names the likely cause of a failure.
+//! Reads the firewall and sysctl settings that could explain a failure.
 
 use crate::{
     base::errors::with_sources,

@@ -1,4 +1,4 @@
-//! Asks real servers whether they would answer for a VIP, and this machine's IPVS for its open connections.
+//! I/O for `verify`: path probes, firewall settings and the count of open connections.
 
 mod ask;
 mod causes;

@@ -1,4 +1,4 @@
-//! Counts the open connections that this machine's IPVS has.
+//! Counts the open connections in this machine's IPVS.
 
 use crate::{
     clock::{BootClock, Clock},
@@ -9,24 +9,19 @@ use crate::{
 };
 use std::{collections::BTreeMap, time::Duration};
 
-/// Kernels before 6.13 take a minute to list a hundred thousand connections, newer ones a tenth of a second. Nobody waits a minute for a number.
+/// Kernels before 6.13 take a minute to list 100,000 connections, newer ones 0.1 s. A count is not
+/// worth a long wait.
 const WITHIN: Duration = Duration::from_secs(2);
 
-/// Why they are not counted.
 #[derive(Debug, thiserror::Error)]
 pub enum CountError {
-    /// The table cannot be read.
     #[error(transparent)]
     Table(#[from] DataPlaneError),
-    /// It is given up.
     #[error("the kernel takes longer than {} s to list its connections", WITHIN.as_secs())]
     TooSlow,
 }
 
-/// Counts them on another thread.
-///
-/// # Errors
-/// IPVS's table cannot be read, or not soon.
+/// Counts on another thread. Fails if the table cannot be read in time.
 pub async fn open_connections(mut count: OpenCount) -> Result<BTreeMap<VipName, OpenConnections>, CountError> {
     let look = move || {
         let until = BootClock.now() + WITHIN;
