@@ -1,4 +1,4 @@
-//! The ends of commands: stable exit codes, and the lines on stderr.
+//! Stable exit codes, and conversion of errors to messages on stderr.
 
 use crate::{
     api::{ClientError, UNCONFIRMED},
@@ -10,23 +10,22 @@ use std::process::ExitCode;
 /// The exit codes, as `--help` lists them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Exit {
-    /// Done.
     Ok = 0,
-    /// Anything that has no code of its own.
+    /// Any failure without a more specific code.
     Failed = 1,
-    /// Wrong usage, or a file or value that is not valid.
+    /// Invalid arguments, file or value.
     Invalid = 2,
-    /// The agent on this node does not answer its socket, or the one at `--server` its port.
+    /// The local or remote agent cannot be reached.
     NotReachable = 3,
-    /// No quorum, no seed, or no result in time.
+    /// No quorum, no responding seed, or a timeout.
     NoQuorum = 4,
-    /// The cluster, this node's membership in it, or a certificate forbids it.
+    /// Refused because of the cluster's state, this node's membership or a certificate.
     Refused = 5,
-    /// The agent answers, but its node's member cannot start; `lvs-agent status` says why.
+    /// The agent responds, but its member cannot start.
     NotStarted = 6,
     /// `plan --exit-code`: there are changes.
     Changes = 10,
-    /// `drain --wait`: more connections were left at the timeout.
+    /// `drain --wait`: connections remained at the timeout.
     Connected = 11,
 }
 
@@ -36,17 +35,16 @@ impl From<Exit> for ExitCode {
     }
 }
 
-/// A command that did not do what it was asked.
+/// A failed command: its exit code and message.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CommandFailure {
-    /// The exit code.
     pub exit: Exit,
     /// The lines for stderr.
     pub lines: Vec<String>,
 }
 
 impl CommandFailure {
-    /// A failure that one line explains.
+    /// Creates a failure with a one-line message.
     pub fn new(exit: Exit, line: impl Into<String>) -> Self {
         Self { exit, lines: vec![line.into()] }
     }

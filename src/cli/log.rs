@@ -1,4 +1,4 @@
-//! Sets up the log of the guard and the worker: stderr, one line an event.
+//! Sets up logging for the guard and the worker: one line per event, on stderr.
 
 use super::{
     args::{LogArgs, LogFormat},
@@ -7,27 +7,27 @@ use super::{
 use std::io::{self, Write, stderr};
 use tracing_subscriber::EnvFilter;
 
-/// The libraries log at every heartbeat what this agent logs in its own words, and calls to a Raft that ends as errors.
-/// The user's filter comes after this one and overrides it.
+/// These libraries log on every heartbeat what the agent already logs, and report calls during
+/// Raft's shutdown as errors. The user's filter is appended, so it overrides this one.
 const QUIET: &str = "openraft=error,openraft::raft::raft_inner=off,chitchat=warn";
 
-/// Logs to stderr from now on, what the arguments (or `LVS_AGENT_LOG`) say, else what the configuration says.
+/// Starts logging with the filter from `--log` or `LVS_AGENT_LOG`, or else the `configured` one.
 pub fn start(args: &LogArgs, configured: &str) {
     let wanted = args.log.as_deref().unwrap_or(configured);
     let filter =
         EnvFilter::try_new(format!("{QUIET},{wanted}")).unwrap_or_else(|_| EnvFilter::new(crate::config::agent::DEFAULT_LOG));
     let colours = terminal::colours(&stderr());
     let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(move || Escaping { colours }).with_ansi(colours);
-    // A second subscriber in one process is a programming error that costs no more than its log lines.
+    // Fails only if a subscriber is already installed, which is harmless.
     let _ = match args.log_format {
         LogFormat::Json => builder.json().flatten_event(true).try_init(),
-        // systemd's journal stamps the lines itself.
+        // The journal adds its own timestamps.
         LogFormat::Text if std::env::var_os("JOURNAL_STREAM").is_some() => builder.compact().without_time().try_init(),
         LogFormat::Text => builder.compact().try_init(),
     };
 }
 
-/// Writes to stderr without the control characters that fields may hold. Each write is one event.
+/// Writes to stderr, escaping control characters in fields. Each write is one event.
 struct Escaping {
     colours: bool,
 }

@@ -1,9 +1,9 @@
-//! Scripts for real servers on which no agent runs. The templates are scripts themselves, with a few words between `@` to be filled in.
+//! Generates setup scripts for agentless real servers by filling `@PLACEHOLDERS@` in templates.
 
 use clap::ValueEnum;
 use std::net::IpAddr;
 
-/// What the machine runs.
+/// The server's operating system.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
 pub enum Os {
     /// A shell script for iproute2.
@@ -14,15 +14,15 @@ pub enum Os {
     Windows,
 }
 
-/// How packets reach it.
+/// The forwarding method.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, ValueEnum)]
 pub enum Way {
-    /// Direct routing: the VIP is on the loopback interface, and ARP is silent about it.
+    /// Direct routing: the VIP is on the loopback interface, with ARP suppressed.
     #[default]
     Dr,
-    /// The same behind a tunnel.
+    /// Tunnelling: the VIP is on a tunnel interface.
     Tun,
-    /// Address translation: answers go through the director.
+    /// NAT: responses are routed through the director.
     Nat,
 }
 
@@ -36,7 +36,7 @@ impl Way {
     }
 }
 
-/// What packets are put into for it.
+/// The tunnel encapsulation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, ValueEnum)]
 pub enum TunnelKind {
     /// IP in IP.
@@ -58,27 +58,25 @@ impl TunnelKind {
     }
 }
 
-/// What a script is for.
+/// The parameters of a script.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Wanted {
-    /// What the machine runs.
     pub os: Os,
-    /// How packets reach it.
     pub way: Way,
-    /// The virtual addresses, at least one.
+    /// Must not be empty.
     pub vips: Vec<IpAddr>,
-    /// Where answers go with address translation; the first VIP if `None`.
+    /// The default gateway for NAT. Defaults to the first VIP.
     pub gateway: Option<IpAddr>,
-    /// Behind a tunnel: which; IPIP if `None`.
+    /// Defaults to IPIP.
     pub tunnel: Option<TunnelKind>,
-    /// Behind a tunnel of GUE: its UDP port.
+    /// The UDP port for GUE.
     pub tunnel_port: u16,
 }
 
-/// The script.
+/// Generates the script.
 ///
 /// # Errors
-/// There is no script for this way on this system.
+/// The operating system does not support the forwarding method, or the options conflict.
 pub fn script(wanted: &Wanted) -> Result<String, String> {
     let template = match (wanted.os, wanted.way) {
         (Os::Linux, _) => include_str!("realserver/linux.sh"),
@@ -87,13 +85,13 @@ pub fn script(wanted: &Wanted) -> Result<String, String> {
         (Os::Windows, Way::Dr) => include_str!("realserver/windows.ps1"),
         (Os::Windows, Way::Nat) => include_str!("realserver/windows-nat.ps1"),
         (Os::Freebsd, Way::Tun) => {
-            return Err("there is a script for tunnels for --os linux only, since gif(4) takes packets of one director alone: use --forward dr, or a gif for each director"
+            return Err("tunnel scripts are available only for --os linux, since gif(4) accepts packets from only one director: use --forward dr, or set up one gif per director"
                 .to_owned());
         }
-        (Os::Windows, Way::Tun) => return Err("there is a script for tunnels for --os linux only: use --forward dr".to_owned()),
+        (Os::Windows, Way::Tun) => return Err("tunnel scripts are available only for --os linux: use --forward dr".to_owned()),
     };
     if wanted.tunnel.is_some() && wanted.way != Way::Tun {
-        return Err("--tunnel is for --forward tun".to_owned());
+        return Err("--tunnel requires --forward tun".to_owned());
     }
     let tunnel = wanted.tunnel.unwrap_or_default();
     let vips: Vec<String> = wanted.vips.iter().map(ToString::to_string).collect();
@@ -101,17 +99,17 @@ pub fn script(wanted: &Wanted) -> Result<String, String> {
     let gateway = wanted.gateway.map_or_else(|| first.clone(), |gateway| gateway.to_string());
     let summary = match wanted.way {
         Way::Dr => format!("direct routing for {}", vips.join(", ")),
-        Way::Tun => format!("{} behind a tunnel ({})", vips.join(", "), tunnel.name()),
-        Way::Nat => format!("answers for {} go back through the director", vips.join(", ")),
+        Way::Tun => format!("{} through a tunnel ({})", vips.join(", "), tunnel.name()),
+        Way::Nat => format!("NAT for {}", vips.join(", ")),
     };
     let (command, shows) = match (wanted.way, tunnel) {
-        (Way::Dr, _) => ("ip -o addr show dev lo", "lists the VIP as /32, one of IPv6 as /128"),
-        (Way::Tun, TunnelKind::Ipip) => ("ip -o addr show up", "lists the VIP as /32 on tunl0, one of IPv6 as /128 on ip6tnl0"),
-        (Way::Tun, TunnelKind::Gre) => ("ip -o addr show up", "lists the VIP as /32 on gre0, one of IPv6 as /128 on ip6gre0"),
+        (Way::Dr, _) => ("ip -o addr show dev lo", "shows the VIP as /32 (IPv6: /128)"),
+        (Way::Tun, TunnelKind::Ipip) => ("ip -o addr show up", "shows the VIP as /32 on tunl0 (IPv6: /128 on ip6tnl0)"),
+        (Way::Tun, TunnelKind::Gre) => ("ip -o addr show up", "shows the VIP as /32 on gre0 (IPv6: /128 on ip6gre0)"),
         (Way::Tun, TunnelKind::Gue) => {
-            ("ip fou show; ip -o addr show up", "lists the port, and the VIP on tunl0, one of IPv6 on ip6tnl0")
+            ("ip fou show; ip -o addr show up", "shows the port, and the VIP on tunl0 (IPv6: ip6tnl0)")
         }
-        (Way::Nat, _) => ("ip route; ip -6 route", "lists the director's address as the default route of its family"),
+        (Way::Nat, _) => ("ip route; ip -6 route", "shows a default route through the director"),
     };
     let words = [
         ("@SUMMARY@", summary.as_str()),
@@ -131,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_script_is_filled_in_and_what_is_none_is_said() {
+    fn placeholders_are_filled_or_the_method_is_refused() {
         let vips = vec!["10.0.0.100".parse().unwrap(), "2001:db8::100".parse().unwrap()];
         for (os, way, tunnel, is_there) in [
             (Os::Linux, Way::Dr, None, true),
@@ -157,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn each_script_says_how_to_see_that_it_is_right() {
+    fn each_script_lists_verification_steps() {
         let (ping, status) = ("ping 10.0.0.100", "lvs-agent status");
         for (os, way, tunnel, steps) in [
             (Os::Linux, Way::Dr, None, &["ip -o addr show dev lo", ping, status][..]),
@@ -171,7 +169,7 @@ mod tests {
         ] {
             let vips = vec!["10.0.0.100".parse().unwrap()];
             let text = script(&Wanted { os, way, vips, gateway: None, tunnel, tunnel_port: 6080 }).unwrap();
-            let (_, after) = text.split_once("see that it is right:\n").unwrap();
+            let (_, after) = text.split_once("verify the result:\n").unwrap();
             let said = after.lines().map_while(|line| Some(line.strip_prefix("#   ")?.split_once("  ")?.0));
             assert_eq!(said.collect::<Vec<_>>(), steps, "{text}");
         }

@@ -1,6 +1,6 @@
-//! The output of commands: stdout for results, stderr for progress and failures.
+//! Command output: results go to stdout, progress and errors to stderr.
 //!
-//! All of it passes [`printable`], so no command can forget to escape control characters.
+//! Everything passes through [`printable`], so no command can forget to escape control characters.
 
 use super::{CommandFailure, Exit};
 use crate::base::text::characters::{escape, is_unsafe};
@@ -14,7 +14,7 @@ use tokio::{
     time::Instant,
 };
 
-/// Whether a stream gets colours: a terminal does, unless `NO_COLOR` is set to something (no-color.org).
+/// Returns true if `stream` is a terminal and `NO_COLOR` is unset or empty (no-color.org).
 pub(super) fn colours(stream: &impl IsTerminal) -> bool {
     stream.is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
 }
@@ -55,21 +55,22 @@ pub(super) fn redraw(text: &str) -> Result<(), CommandFailure> {
     write_out(&format!("{HOME}{lines}{ERASE_BELOW}"))
 }
 
-/// A reader that has seen enough (`| head`) is no failure.
+/// Ignores a broken pipe, as after `| head`.
 fn write_out(text: &str) -> Result<(), CommandFailure> {
     let mut out = stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
-            Err(CommandFailure::new(Exit::Failed, format!("cannot write the result: {error}")))
+            Err(CommandFailure::new(Exit::Failed, format!("cannot write to stdout: {error}")))
         }
         Ok(()) | Err(_) => Ok(()),
     }
 }
 
-/// Ends once nobody reads stdout any more, as after `| head -1`. Of a file that cannot be known, so that it never ends. Cancel-safe.
+/// Completes when the reader of stdout closes its end, as after `| head -1`. Never completes if
+/// stdout is a file. Cancel-safe.
 pub(super) async fn reader_is_gone() {
     let watched = stdout().as_fd().try_clone_to_owned().and_then(|out| {
-        // SAFETY: an `OwnedFd` keeps its descriptor open, and the same, for as long as it lives.
+        // SAFETY: an `OwnedFd` keeps the same descriptor open for as long as it lives.
         Ok(unsafe { AsyncFd::register_with_interest(out, Interest::ERROR) }?)
     });
     let is_gone = match &watched {
@@ -87,27 +88,27 @@ pub(super) fn warn(lines: &str) {
     let _ = stderr().lock().write_all(printable(lines, false).as_bytes());
 }
 
-/// Prints on stderr why a command failed.
+/// Prints a command's failure on stderr.
 pub(super) fn complain(failure: &CommandFailure) {
     warn(&format!("lvs-agent: {}\n", failure.lines.join("\n")));
 }
 
-/// Asks a person. Without a terminal it fails with a message that names `otherwise`.
+/// Prompts for confirmation. Without a terminal, fails with a message that ends in `hint`.
 pub(super) fn confirm(question: &str, otherwise: &str) -> Result<bool, CommandFailure> {
     if !stdin().is_terminal() {
-        return Err(CommandFailure::new(Exit::Invalid, format!("there is no terminal to ask on: {otherwise}")));
+        return Err(CommandFailure::new(Exit::Invalid, format!("no terminal to prompt on: {otherwise}")));
     }
     let mut err = stderr();
     let asked = write!(err, "{} [y/N] ", printable(question, false)).and_then(|()| err.flush());
     let mut answer = String::new();
-    // An answer is one word; a longer line is cut.
+    // Bound the read: the reply is one word.
     asked
         .and_then(|()| stdin().lock().take(80).read_line(&mut answer))
-        .map_err(|error| CommandFailure::new(Exit::Failed, format!("cannot ask: {error}")))?;
+        .map_err(|error| CommandFailure::new(Exit::Failed, format!("cannot prompt for confirmation: {error}")))?;
     Ok(matches!(answer.trim().to_ascii_lowercase().as_str(), "y" | "yes"))
 }
 
-/// Steps of long work with the time since its beginning, on stderr where that is a terminal.
+/// Prints the steps of a long operation with elapsed times, if stderr is a terminal.
 pub(super) struct Progress {
     begun: Instant,
     shown: bool,
@@ -119,12 +120,11 @@ impl Progress {
         Self { begun: Instant::now(), shown: stderr().is_terminal(), last: String::new() }
     }
 
-    /// Whether anybody sees it.
     pub(super) fn is_shown(&self) -> bool {
         self.shown
     }
 
-    /// Shows a step, once however often it is said in a row.
+    /// Prints a step unless it repeats the previous one.
     pub(super) fn step(&mut self, what: &str) {
         if self.last != what {
             self.again(what);
@@ -132,7 +132,7 @@ impl Progress {
         }
     }
 
-    /// Shows a step, even if it is the same as before.
+    /// Prints a step even if it repeats the previous one.
     pub(super) fn again(&self, what: &str) {
         if self.shown {
             warn(&format!("[{:6.1} s] {what}\n", self.begun.elapsed().as_secs_f64()));

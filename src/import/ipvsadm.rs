@@ -1,5 +1,5 @@
-//! Reads a table as `ipvsadm -S` and `ipvsadm -L` write it, or as people write it for `ipvsadm -R`,
-//! in scripts and at a prompt (ipvsadm(8)). A rule is never skipped: it is read, or it is an error.
+//! Parses ipvsadm(8) rules: the output of `-S` or `-L`, input for `-R`, shell scripts and terminal
+//! transcripts. A rule is never skipped silently: it is either parsed or reported as an error.
 
 mod blocks;
 mod line;
@@ -31,24 +31,23 @@ use std::{
 pub use table::Table;
 use transcript::Transcript;
 
-/// What a file says, and what of it is no part of a table.
+/// Everything extracted from an input file.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Read {
-    /// The services.
     pub table: Table,
-    /// What is set of IPVS itself.
+    /// Global IPVS settings.
     pub settings: IpvsSettings,
-    /// Addresses whose packets a script has iptables give the firewall mark of a service.
+    /// Addresses that the script's iptables rules mark for a firewall-mark service.
     pub marked: BTreeSet<IpAddr>,
     /// The interfaces on which a script configures addresses.
     pub interfaces: BTreeMap<IpAddr, String>,
-    /// Commands that were passed over, each with its place and what it is.
+    /// Skipped commands, each with its position and a description.
     pub passed_over: Vec<String>,
-    /// Things that this kind of input cannot show.
+    /// Caveats about information that this kind of input lacks.
     pub warnings: Vec<&'static str>,
 }
 
-/// The most problems that are reported, and the most commands that are listed as passed over.
+/// Maximum number of errors reported, and of skipped commands listed.
 const MAX_LISTED: usize = 100;
 /// Messages quote words of the input, which may be of any length.
 const MAX_MESSAGE_CHARS: usize = 400;
@@ -57,13 +56,13 @@ const LIVE_TABLE: &str = "a table from a running director lacks the servers that
      compare the result with the configuration of keepalived or ldirectord";
 const TUNNEL_TYPE: &str = "`ipvsadm -L` does not show the type of a tunnel, so ipip is assumed: `ipvsadm -Sn` shows it";
 const OTHER_SYNC: &str =
-    "directors of a cluster tell of connections and hear of them in the same way, and a line before this one says another";
+    "all directors of a cluster share one sync configuration, but an earlier line sets a different one";
 
-/// Reads a file's text. `file` is its name in messages. A script is not run: the commands of its
-/// `start` action count one after the other, and those that are not of ipvsadm are passed over.
+/// Parses `text`, using `file` as its name in messages. A script is not executed: the commands of
+/// its `start` action are read in order, and those other than ipvsadm are skipped.
 ///
 /// # Errors
-/// Every rule that cannot be read, with its place; or that there is none.
+/// Every invalid rule with its position, or that the file has no rules.
 pub fn read(file: &str, text: &str, names: &Names<'_>) -> Result<Read, Vec<String>> {
     let transcript = Transcript::of(text).map_err(|(line, why)| vec![format!("{file}:{line}: {why}")])?;
     let mut reader = Reader { file, ..Reader::default() };
@@ -80,7 +79,7 @@ pub fn read(file: &str, text: &str, names: &Names<'_>) -> Result<Read, Vec<Strin
     }
     let is_ours = |format: &Format| matches!(format, Format::IpvsListing | Format::IpvsRules | Format::Script);
     Err(match (Format::guess(text).map(|(_, format)| format).filter(|format| !is_ours(format)), transcript.commented_rule) {
-        (Some(Format::ClusterFile), _) => vec![format!("{file}: this is a cluster file already: give it to `lvs-agent plan`")],
+        (Some(Format::ClusterFile), _) => vec![format!("{file}: this is already a cluster file: pass it to `lvs-agent plan`")],
         (Some(other), _) => vec![format!("{file}: this is {other}; use the output of `ipvsadm -Sn` on the active director")],
         _ if !reader.problems.is_empty() => reader.problems,
         (_, Some(line)) => {
@@ -98,12 +97,13 @@ struct Reader<'f> {
     /// The rules in `case` arms other than `start`, each with its line and the arm's label.
     in_arms: Vec<(usize, Rc<str>, Addition)>,
     marked: BTreeSet<(u32, IpAddr)>,
-    /// The number of rules so far, which bounds the memory.
+    /// Number of rules so far, used to bound memory.
     rule_count: usize,
     unlisted: usize,
-    /// A line that may add a service is wrong, so errors about its servers would be false.
+    /// Set after an invalid line that may have added a service, to suppress follow-up errors about
+    /// its servers.
     lacks_service: bool,
-    /// A rule stands by itself, as in a saved table.
+    /// Set if a rule appears without the program name, as in a saved table.
     has_bare_rules: bool,
     /// A rule may run later than it is written, as in a function, so a removal may come before it.
     has_unordered_rules: bool,

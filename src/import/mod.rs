@@ -1,5 +1,5 @@
-//! Rules of other tools, read into a rule set. Pure.
+//! Converts other tools' configurations to a rule set. Pure.
 //!
-//! [`ipvsadm`] reads what `ipvsadm -S` and `ipvsadm -L` write, and scripts that call ipvsadm.
+//! [`ipvsadm`] parses the output of `ipvsadm -S` and `ipvsadm -L`, and scripts that call ipvsadm.
 
 pub mod ipvsadm;

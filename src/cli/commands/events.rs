@@ -1,4 +1,4 @@
-//! `lvs-agent events`
+//! `lvs-agent events`: prints or follows the cluster's event history.
 
 use super::{palette, print_json};
 use crate::{
@@ -11,9 +11,10 @@ use crate::{
 use std::{collections::BTreeSet, pin::pin, time::Duration};
 use tokio::time::sleep;
 
-/// Time between two questions of one who follows.
+/// Poll interval for `--follow`.
 const EVERY: Duration = Duration::from_secs(1);
-/// What others have written down may be known so much later than it happened: while a node's clock is behind, or the node is not heard.
+/// Each poll looks back this far, because events can arrive late from a node that has a slow clock
+/// or was unreachable.
 const LATE: Duration = Duration::from_secs(60);
 
 pub(super) async fn run(client: &Client, args: &EventsArgs) -> Result<Exit, CommandFailure> {
@@ -27,14 +28,14 @@ pub(super) async fn run(client: &Client, args: &EventsArgs) -> Result<Exit, Comm
     }
     let mut reader_is_gone = pin!(terminal::reader_is_gone());
     loop {
-        // Nothing is lost by leaving either.
+        // Both branches are cancel-safe.
         tokio::select! {
             () = &mut reader_is_gone => return Ok(Exit::Ok),
             () = sleep(EVERY) => {}
         }
         let from = BootClock.unix_now().saturating_sub(LATE);
         let from = unix_ms(from).max(begin);
-        // Goes on when the agent does not answer for a while, so that a restart can be watched.
+        // Keep going while the agent is down, so that a restart can be watched.
         match client.events(from).await {
             Ok(next) => {
                 show(args, news.of(&next.events))?;
@@ -62,7 +63,7 @@ fn show(args: &EventsArgs, events: Vec<Event>) -> Result<(), CommandFailure> {
     Ok(())
 }
 
-/// Says once what is missing, and again when it is missing anew.
+/// Warns about missing history once, and again only if it recurs.
 fn warn(history: &EventHistory, warned: &mut BTreeSet<String>) {
     let missing = render::missing_events(history);
     missing.iter().filter(|line| !warned.contains(*line)).for_each(|line| terminal::warn(&format!("warning: {line}\n")));

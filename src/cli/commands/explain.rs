@@ -1,4 +1,4 @@
-//! `lvs-agent explain`
+//! `lvs-agent explain`: explains the state of a real server or VIP group.
 
 use super::{of_member, palette, print_json, status::counted};
 use crate::{
@@ -15,14 +15,16 @@ use serde::Serialize;
 use std::{net::IpAddr, time::Duration};
 use tokio::time::timeout;
 
-/// So many changes of a server are told: the latest.
+/// Number of recent changes shown for a server.
 const CHANGES: usize = 10;
-/// So many events of a VIP group. A switchover is three: who has it moved, who lets go, who takes it.
+/// Number of recent events shown for a VIP group. One switchover produces three: the request, the
+/// release and the takeover.
 const MOVES: usize = 6;
-/// How long the agent may take to say what has happened: it waits 2 s for a member that has just died. Nobody is to be kept from the rest.
+/// Timeout for the optional history, so that it cannot hold up the rest of the output. The agent
+/// waits 2 s for a member that has just died.
 const TOLD_WITHIN: Duration = Duration::from_secs(5);
 
-/// What is explained, as `--json` has it.
+/// One element of the `--json` output.
 #[derive(Debug, Serialize)]
 #[serde(untagged)]
 enum Explained<'a> {
@@ -30,7 +32,7 @@ enum Explained<'a> {
     Server {
         service: &'a ServiceName,
         check: &'a Option<String>,
-        /// The latest first; null if it was not told in time what has happened.
+        /// Newest first. Null if the history timed out.
         changes: Option<Vec<&'a Event>>,
         #[serde(flatten)]
         server: &'a ServerStatus,
@@ -40,9 +42,9 @@ enum Explained<'a> {
         #[serde(flatten)]
         vip: &'a VipStatus,
         notes: Vec<&'a str>,
-        /// Null if nobody could take it, or if connections were not counted in time.
+        /// Null if no director can take over, or if counting connections timed out.
         next_holder: Option<&'a NextHolder>,
-        /// As `changes` of a server.
+        /// Newest first. Null if the history timed out.
         moves: Option<Vec<&'a Event>>,
     },
 }
@@ -81,35 +83,36 @@ pub(super) async fn run(client: &Client, args: &ExplainArgs) -> Result<Exit, Com
     Ok(Exit::Ok)
 }
 
-/// What has happened, if the agent says it in time. What the cluster has made of servers, every member knows; of VIP groups it is told whose records are missing.
+/// Fetches the event history. Warns about missing members only for a VIP group, since every member
+/// records server events.
 async fn history(client: &Client, is_of_vip: bool) -> Option<EventHistory> {
     let history = timeout(TOLD_WITHIN, client.events(0)).await.ok()?.ok()?;
-    // Where there are too many events, the latest are there.
+    // Truncation drops only old events, which are not needed here.
     let history = EventHistory { partial_before_unix_ms: None, ..history };
     let missing = if is_of_vip { render::missing_events(&history) } else { Vec::new() };
     missing.iter().for_each(|line| terminal::warn(&format!("warning: {line}\n")));
     Some(history)
 }
 
-/// Who would hold the VIP group next, with its open connections.
+/// Fetches the director that would take over, with its connection counts.
 async fn next_holder(client: &Client, vip: Option<&VipStatus>) -> Option<NextHolder> {
     timeout(TOLD_WITHIN, client.next_holder(&vip?.name)).await.ok()?.ok()?
 }
 
-/// The last moves of a VIP group, the latest first.
+/// Returns the latest moves of a VIP group, newest first.
 fn moves<'a>(history: &'a EventHistory, vip: &VipName) -> Vec<&'a Event> {
     let is_move = |kind| matches!(kind, EventKind::VipTaken | EventKind::VipReleased | EventKind::VipMoved);
     let of_vip = history.events.iter().rev().filter(|event| is_move(event.kind) && event.subject == vip.as_str());
     of_vip.take(MOVES).collect()
 }
 
-/// What the status says of a VIP group beside its own lines.
+/// Returns the informational conditions about a VIP group.
 fn notes<'a>(status: &'a Status, vip: &VipName) -> Vec<&'a str> {
     let notes = status.conditions.iter().filter(|note| note.severity == Severity::Info && note.scope == Scope::Vip);
     notes.filter(|note| note.subject == vip.as_str()).map(|note| note.message.as_str()).collect()
 }
 
-/// The VIP group with this name or address, unless a server of a service is meant.
+/// Finds the VIP group with this name or address, unless the selector names a service.
 fn group<'a>(status: &'a Status, of: &ServerSelector) -> Option<&'a VipStatus> {
     let (text, address) = (of.server(), of.server().parse::<IpAddr>().ok());
     let is_meant = |vip: &&VipStatus| {
@@ -123,13 +126,13 @@ fn matching<'a>(status: &'a Status, of: &ServerSelector) -> Vec<(&'a ServiceStat
     all.filter(|(service, server)| of.is_meant(&service.name, &server.name, server.address.ip())).collect()
 }
 
-/// What observers, administrators, directors by themselves and servers' own machines have changed of servers, the latest first, and which server each means.
+/// Returns all events about servers, newest first, each with the selector of its subject.
 fn of_servers(history: &EventHistory) -> Vec<(ServerSelector, &Event)> {
     let changes = history.events.iter().rev().filter(|event| event.kind.is_of_server());
     changes.filter_map(|event| Some((event.subject.parse().ok()?, event))).collect()
 }
 
-/// The latest of these that concern one server.
+/// Returns the latest `events` that concern one server.
 fn changes<'a>(events: &[(ServerSelector, &'a Event)], service: &ServiceStatus, server: &ServerStatus) -> Vec<&'a Event> {
     let of_it = events.iter().filter(|(named, _)| named.is_meant(&service.name, &server.name, server.address.ip()));
     of_it.map(|(_, event)| *event).take(CHANGES).collect()
@@ -141,9 +144,9 @@ fn unknown(status: &Status, of: &ServerSelector) -> String {
     match &of.service {
         Some(service) => format!("service {service} has no server {server}: see `lvs-agent status --service {service}`"),
         None if listed < status.counts.servers => {
-            format!("no server {server} is out; there are too many to list those that are in: say SERVICE/{server}")
+            format!("no server {server} is out of rotation, and the cluster is too large to list the others: use SERVICE/{server}")
         }
-        None => format!("no service has a server {server}, and no VIP group is called so: see `lvs-agent status`"),
+        None => format!("no server or VIP group named {server}: see `lvs-agent status`"),
     }
 }
 
@@ -153,7 +156,7 @@ mod tests {
     use crate::api::status::sample;
 
     #[test]
-    fn a_server_is_found_by_name_by_address_and_in_one_service() {
+    fn selector_matches_name_address_and_service() {
         let status = sample::status();
         let found = |of: &str| matching(&status, &of.parse().unwrap()).into_iter().map(|(_, server)| server.name.to_string());
         for of in ["r1", "10.0.0.21", "http/r1"] {
@@ -165,11 +168,11 @@ mod tests {
             ["web", "10.0.0.100", "http/web", "r1"].map(group),
             [Some("web".to_owned()), Some("web".to_owned()), None, None]
         );
-        assert!(unknown(&status, &"r9".parse().unwrap()).starts_with("no service has a server r9"));
+        assert!(unknown(&status, &"r9".parse().unwrap()).starts_with("no server or VIP group named r9"));
     }
 
     #[test]
-    fn only_the_last_moves_of_the_group_itself_are_told() {
+    fn moves_are_the_latest_of_that_group() {
         let event = |n: u64, kind, vip: &str| Event::new(n.to_string(), n, &"d1".parse().unwrap(), kind, vip, "text");
         let mut events: Vec<Event> = (0..9).map(|n| event(n, EventKind::VipTaken, "web")).collect();
         events.extend([event(9, EventKind::VipMoved, "web-2"), event(10, EventKind::ServerDown, "web")]);
@@ -179,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn the_latest_changes_of_a_server_are_told_by_whichever_name_they_call_it() {
+    fn changes_match_any_selector_of_the_server() {
         let (status, node) = (sample::status(), "d1".parse().unwrap());
         let (service, server) = matching(&status, &"r1".parse().unwrap())[0];
         let event =

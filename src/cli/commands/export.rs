@@ -1,4 +1,4 @@
-//! `lvs-agent export`
+//! `lvs-agent export`: prints the cluster configuration as a cluster file.
 
 use crate::{
     api::{Client, LEFT_OUT},
@@ -22,7 +22,7 @@ pub(super) async fn run(client: &Client, args: &ExportArgs) -> Result<Exit, Comm
     Ok(Exit::Ok)
 }
 
-/// The file's head lists all of them.
+/// Warns about overrides that the export omits. The file's header lists them all.
 fn warn_of_overrides(text: &str) {
     const SHOWN: usize = 10;
     let left_out: Vec<&str> =
@@ -33,11 +33,12 @@ fn warn_of_overrides(text: &str) {
     let lines: String = left_out.iter().take(SHOWN).map(|line| format!("  {line}\n")).collect();
     let more = if left_out.len() > SHOWN { format!("  and {} more\n", left_out.len() - SHOWN) } else { String::new() };
     terminal::warn(&format!(
-        "warning: a cluster file has no drains or overrides; `lvs-agent backup` saves these too:\n{lines}{more}"
+        "warning: a cluster file does not include drains or overrides; `lvs-agent backup` saves these too:\n{lines}{more}"
     ));
 }
 
-/// The keys of VRRP may be in it, so that a new file is for its owner alone. One that is there already keeps its rights.
+/// Creates the file with mode 0600, since it may contain VRRP keys. An existing file keeps its
+/// mode.
 fn write(path: &Path, text: &str) -> io::Result<()> {
     OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)?.write_all(text.as_bytes())
 }

@@ -62,7 +62,7 @@ impl Report {
         if let Some(name) = service.filter(|_| status.health != Health::Unknown) {
             let listed = status.services.iter().find(|listed| listed.name.matches(name));
             let Some((name, vip)) = listed.map(|listed| (listed.name.clone(), listed.vip.clone())) else {
-                return Self::unknown(format!("no service is called {name}: `lvs-agent status` lists them"));
+                return Self::unknown(format!("no service named {name}: `lvs-agent status` lists all services"));
             };
             status.conditions.retain(|condition| match condition.scope {
                 Scope::Service | Scope::Server => condition.subject.split('/').next() == Some(name.as_str()),

@@ -1,4 +1,4 @@
-//! `lvs-agent identity`
+//! `lvs-agent identity`: manages client certificates for the remote API.
 
 use super::{palette, print_json, print_table};
 use crate::{
@@ -27,7 +27,7 @@ pub(super) async fn run(client: &Client, command: &IdentityCommand) -> Result<Ex
             } else {
                 print_table(
                     &render::identities(&identities, palette()),
-                    "nobody may use the remote api with a certificate of this cluster",
+                    "no remote identities",
                 )?;
             }
         }
@@ -37,7 +37,7 @@ pub(super) async fn run(client: &Client, command: &IdentityCommand) -> Result<Ex
             if args.json {
                 print_json(&serde_json::json!({ "revoked": name }))?;
             } else {
-                terminal::print(&format!("{name} is revoked: its certificate is worth nothing from now on\n"))?;
+                terminal::print(&format!("revoked the certificate of {name}\n"))?;
             }
         }
     }
@@ -46,11 +46,11 @@ pub(super) async fn run(client: &Client, command: &IdentityCommand) -> Result<Ex
 
 async fn create(client: &Client, args: &IdentityCreateArgs) -> Result<(), CommandFailure> {
     if args.json && args.output.as_deref() == Some(Path::new("-")) {
-        let line = "--json and --output - both want stdout: name a file for the certificate with --output FILE";
+        let line = "--json and --output - cannot both use stdout: use --output FILE";
         return Err(CommandFailure::new(Exit::Invalid, line.to_owned()));
     }
     let path = args.output.clone().unwrap_or_else(|| PathBuf::from(format!("{}.pem", args.name)));
-    // The file comes first: a certificate that cannot be written is lost.
+    // Create the file first: if it could not be written later, the key would be lost.
     let file = if path == Path::new("-") { None } else { Some(Unfinished::create(&path)?) };
     let request = IdentityRequest { name: args.name.clone(), access: args.access(), ttl_s: args.ttl.as_secs() };
     let IdentityMade { bundle, status } = client.make_identity(&request).await?;
@@ -68,7 +68,7 @@ async fn create(client: &Client, args: &IdentityCreateArgs) -> Result<(), Comman
     terminal::print(&render::identity(&status, &path.display().to_string()))
 }
 
-/// A new file that only its owner can read; removed again unless it is finished.
+/// A new file with mode 0600. It is deleted on drop unless it was finished.
 struct Unfinished<'a> {
     path: &'a Path,
     file: Option<File>,
@@ -79,7 +79,7 @@ impl<'a> Unfinished<'a> {
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
         let file = file.map_err(|error| match error.kind() {
             io::ErrorKind::AlreadyExists => {
-                let line = format!("{} is there already: move it away, or name another file with --output", path.display());
+                let line = format!("{} already exists: move it away, or choose another file with --output", path.display());
                 CommandFailure::new(Exit::Invalid, line)
             }
             _ => unwritable(path, &error),
@@ -98,7 +98,7 @@ impl<'a> Unfinished<'a> {
 impl Drop for Unfinished<'_> {
     fn drop(&mut self) {
         if self.file.is_some() {
-            // An empty file that is left behind does no harm.
+            // A leftover empty file is harmless.
             let _ = std::fs::remove_file(self.path);
         }
     }

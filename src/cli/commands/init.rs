@@ -1,4 +1,4 @@
-//! `lvs-agent init`
+//! `lvs-agent init`: creates a cluster.
 
 use super::print_json;
 use crate::{

@@ -1,4 +1,4 @@
-//! `lvs-agent ipvs`: reads the kernel of this machine itself, so that it works without an agent, too.
+//! `lvs-agent ipvs`: reads the local kernel directly, so it also works without an agent.
 
 use super::input_file;
 use crate::{
@@ -25,18 +25,18 @@ use std::{
     net::{IpAddr, SocketAddr, ToSocketAddrs},
 };
 
-const STANDS_STILL: &str = "warning: net.ipv4.vs.run_estimation is 0, so that IPVS does not go on counting: the numbers are as they were when that was set\n";
+const STANDS_STILL: &str = "warning: net.ipv4.vs.run_estimation is 0, so IPVS is not updating its counters: these values are frozen\n";
 
-/// Whose tables are read.
+/// The source of the IPVS tables.
 #[derive(Clone, Copy)]
 enum Source<'a> {
-    /// This machine's, from its kernel.
+    /// The local kernel.
     Kernel,
-    /// Those of a node, or of all directors, from their agents.
+    /// One node or all directors, through the agent.
     Nodes(&'a Client, Option<&'a NodeName>),
 }
 
-/// `client`: where the command is about nodes of the cluster.
+/// Runs an `ipvs` subcommand. `client` is set if it targets other nodes.
 pub(super) async fn run(command: &IpvsCommand, client: Option<&Client>) -> Result<Exit, CommandFailure> {
     let source = |node| client.map_or(Source::Kernel, |client| Source::Nodes(client, node));
     match command {
@@ -48,7 +48,7 @@ pub(super) async fn run(command: &IpvsCommand, client: Option<&Client>) -> Resul
     Ok(Exit::Ok)
 }
 
-/// The service that is meant; `None`: all.
+/// Returns the selected service, or `None` for all.
 fn only(of: &IpvsServiceArgs) -> Result<Option<ServiceKey>, CommandFailure> {
     let IpvsServiceArgs { tcp_service, udp_service, sctp_service, fwmark_service, ipv6 } = of;
     let names = Names { ports: &PortNames::load(), host: &addresses_of };
@@ -56,13 +56,13 @@ fn only(of: &IpvsServiceArgs) -> Result<Option<ServiceKey>, CommandFailure> {
         .map_err(|why| CommandFailure::new(Exit::Invalid, why))
 }
 
-/// Connections to that service, or all.
+/// Returns the connection filter for `service`.
 fn to(service: Option<ServiceKey>) -> WantedConnections {
     match service {
         Some(ServiceKey::Address { protocol, address, port }) => {
             WantedConnections::To { protocol, service: SocketAddr::new(address, port) }
         }
-        // The kernel does not say by which mark a connection came, and the command line takes none with --conn.
+        // The kernel does not report a connection's mark, so clap rejects a mark with --conn.
         Some(ServiceKey::Mark { .. }) | None => WantedConnections::All,
     }
 }
@@ -73,7 +73,7 @@ async fn zero(how: &IpvsZeroArgs, client: Option<&Client>) -> Result<(), Command
         return if Ipvs::default().zero(service.as_ref()).await? { Ok(()) } else { Err(not_loaded()) };
     };
     let zeroed = client.zero_counters(&ZeroRequest { node: how.node.clone(), service }).await?;
-    let failed = |NodeZeroed { node, error }| Some(format!("{node} counts on as before: {}", error?));
+    let failed = |NodeZeroed { node, error }| Some(format!("cannot zero the counters on {node}: {}", error?));
     let lines: Vec<String> = zeroed.into_iter().filter_map(failed).collect();
     if lines.is_empty() { Ok(()) } else { Err(CommandFailure { exit: Exit::Failed, lines }) }
 }
@@ -114,13 +114,14 @@ async fn list(how: &IpvsListArgs, source: Source<'_>) -> Result<(), CommandFailu
     let style = Style { columns, exact: how.exact, names };
     let Some(service) = service else { return terminal::print(&ipvs::listing(&listing, &style)) };
     let listed = listing.services.iter().find(|listed| listed.key == service).ok_or_else(|| {
-        let line = format!("IPVS has no service {service}: `lvs-agent ipvs list -n` shows those that it has");
+        let line = format!("IPVS has no service {service}: `lvs-agent ipvs list -n` lists all services");
         CommandFailure::new(Exit::Failed, line)
     })?;
     terminal::print(&ipvs::one_service(listed, &style))
 }
 
-/// What IPVS has beside its services on other machines: one after the other, each under its name where several are asked.
+/// Prints other nodes' connections, timeouts or sync daemons, with a heading per node if there are
+/// several.
 async fn beside_services(
     how: &IpvsListArgs,
     wanted: WantedConnections,
@@ -150,18 +151,18 @@ async fn beside_services(
         if state.has_more {
             let shown = state.connections.len();
             terminal::warn(&format!(
-                "warning: {of} has more than these {shown} connections: `lvs-agent ipvs list --conn` on {of} shows all\n"
+                "warning: showing only {shown} connections of {of}: run `lvs-agent ipvs list --conn` on {of} to see all\n"
             ));
         }
     }
     Ok(())
 }
 
-/// The warning about a node that has not answered, if it has not; `is_only`: nobody else was asked, so that it is a failure.
+/// Turns a node's error into a warning, or into a failure if it is the only node queried.
 fn left_out(of: &NodeName, error: Option<String>, is_only: bool) -> Result<Option<String>, CommandFailure> {
     match error {
-        Some(error) if is_only => Err(CommandFailure::new(Exit::Failed, format!("{of} does not answer: {error}"))),
-        Some(error) => Ok(Some(format!("warning: {of} is left out: {error}\n"))),
+        Some(error) if is_only => Err(CommandFailure::new(Exit::Failed, format!("{of} did not respond: {error}"))),
+        Some(error) => Ok(Some(format!("warning: skipping {of}: {error}\n"))),
         None => Ok(None),
     }
 }
@@ -175,20 +176,20 @@ async fn table(source: Source<'_>) -> Result<Listing, CommandFailure> {
             None => tables.extend(table),
         }
     }
-    Listing::together(tables).ok_or_else(|| CommandFailure::new(Exit::Failed, "IPVS is loaded on none of them"))
+    Listing::together(tables).ok_or_else(|| CommandFailure::new(Exit::Failed, "IPVS is not loaded on any of these nodes"))
 }
 
 fn not_loaded() -> CommandFailure {
     CommandFailure::new(
         Exit::Failed,
-        "IPVS is not loaded on this machine: `modprobe ip_vs` loads it; the agent does so on directors",
+        "IPVS is not loaded on this machine: run `modprobe ip_vs` (the agent does this on directors)",
     )
 }
 
 fn restore(how: &IpvsRestoreArgs) -> Result<(), CommandFailure> {
     let (file, bytes) = input_file(&how.file)?;
     let invalid = |lines| CommandFailure { exit: Exit::Invalid, lines };
-    // A name is looked up once, however often it is written: the resolver may wait, for as long as resolv.conf(5) says.
+    // Cache lookups: each can block for the resolv.conf(5) timeout.
     let known = RefCell::new(BTreeMap::new());
     let host = |name: &str| known.borrow_mut().entry(name.to_owned()).or_insert_with(|| addresses_of(name)).clone();
     let names = Names { ports: &PortNames::load(), host: &host };
@@ -197,12 +198,12 @@ fn restore(how: &IpvsRestoreArgs) -> Result<(), CommandFailure> {
     let origin = Origin { interface: how.interface.clone(), vips, group_size: MAX_ADDRESSES };
     let rules = ipvsadm::rules(&read, &origin).map_err(invalid)?;
     for line in &read.passed_over {
-        terminal::warn(&format!("passed over {line}\n"));
+        terminal::warn(&format!("skipped {line}\n"));
     }
     let text = format!("{HEAD}\n{}", cluster::to_toml(&rules));
     let warnings: String = read.warnings.iter().map(|warning| format!("warning: {warning}\n")).collect();
     drop((read, rules));
-    // What the rules of IPVS allow and a cluster file does not is said here rather than at `apply`.
+    // Report rules that IPVS allows but a cluster file does not, rather than leave that to `apply`.
     cluster::parse("the cluster file", &text)?;
     terminal::warn(&warnings);
     match &how.output {
@@ -212,15 +213,15 @@ fn restore(how: &IpvsRestoreArgs) -> Result<(), CommandFailure> {
     }
 }
 
-/// The addresses of a host; none where nobody knows it.
+/// Resolves a host name. Returns no addresses on failure.
 fn addresses_of(host: &str) -> Vec<IpAddr> {
     (host, 0).to_socket_addrs().map(|found| found.map(|address| address.ip()).collect()).unwrap_or_default()
 }
 
 const HEAD: &str = "\
-# Made by `lvs-agent ipvs restore`. Look at `interface`, then: lvs-agent plan FILE, lvs-agent apply FILE
-# Servers are agentless: take that out where lvs-agent runs on them, and it puts the VIP in place.
-# No service has a check yet: [service.check] with type = \"tcp\" makes one.
+# Generated by `lvs-agent ipvs restore`. Check `interface`, then run `lvs-agent plan` and `apply`.
+# Remove `agentless` from servers that run lvs-agent; it then configures the VIP on them.
+# No service has a health check yet. To add one, use [service.check] with type = \"tcp\".
 ";
 
 impl From<DataPlaneError> for CommandFailure {

@@ -1,4 +1,4 @@
-//! `lvs-agent join`: asks to join, then waits until this node has the cluster's rules.
+//! `lvs-agent join`: joins a cluster and waits until this node has the configuration.
 
 use super::print_json;
 use crate::{
@@ -15,31 +15,30 @@ use std::{fs::File, io::stdin, path::Path, time::Duration};
 use tokio::time::{Instant, interval, sleep};
 use zeroize::Zeroizing;
 
-/// How often the agent is asked for its progress.
 const POLL: Duration = Duration::from_millis(250);
 
-/// Longest token file. A token has about 70 letters.
+/// Maximum size of a token file. A token has about 70 characters.
 const MAX_TOKEN_FILE_BYTES: u64 = 4096;
 
 pub(super) async fn run(client: &Client, args: &JoinArgs) -> Result<Exit, CommandFailure> {
     let request = JoinOrder { seeds: args.seeds.clone(), token: token(args)? };
     let mut progress = Progress::begin();
     let seeds: Vec<String> = args.seeds.iter().map(ToString::to_string).collect();
-    let whom = if seeds.is_empty() { "the seeds of agent.toml".to_owned() } else { seeds.join(", ") };
-    progress.step(&format!("asking {whom}"));
+    let whom = if seeds.is_empty() { "the seeds in agent.toml".to_owned() } else { seeds.join(", ") };
+    progress.step(&format!("contacting {whom}"));
     let joined = ask(client, &request, &mut progress).await?;
-    progress.step(&format!("taken into cluster {} as {}", joined.cluster_id, joined.node));
+    progress.step(&format!("admitted to cluster {} as {}", joined.cluster_id, joined.node));
     let revision = wait_for_rules(client, Duration::from_secs(args.timeout.into()), &mut progress).await?;
     let JoinAnswer { cluster_id, node } = joined;
     if args.json {
         print_json(&serde_json::json!({ "cluster_id": cluster_id, "node": node, "revision": revision }))?;
     } else {
-        terminal::print(&format!("{node} is a member of cluster {cluster_id} and has its rules, revision {revision}\n"))?;
+        terminal::print(&format!("{node} joined cluster {cluster_id} (configuration revision {revision})\n"))?;
     }
     Ok(Exit::Ok)
 }
 
-/// The join token, if one was given. A text that is no token is refused here, without asking a seed.
+/// Reads the join token, if any. A malformed token is rejected before any seed is contacted.
 fn token(args: &JoinArgs) -> Result<Option<Zeroizing<String>>, CommandFailure> {
     let invalid = |line: String| CommandFailure::new(Exit::Invalid, line);
     let text = match (&args.token_file, &args.token) {
@@ -51,7 +50,7 @@ fn token(args: &JoinArgs) -> Result<Option<Zeroizing<String>>, CommandFailure> {
             } else {
                 File::open(path).and_then(|file| read_text(file, MAX_TOKEN_FILE_BYTES))
             };
-            Zeroizing::new(read.map_err(|error| invalid(format!("cannot read the token in {}: {error}", path.display())))?)
+            Zeroizing::new(read.map_err(|error| invalid(format!("cannot read the token from {}: {error}", path.display())))?)
         }
     };
     let token: JoinToken = text.trim().parse().map_err(|error: BadToken| invalid(error.to_string()))?;
@@ -64,10 +63,10 @@ async fn ask(client: &Client, request: &JoinOrder, progress: &mut Progress) -> R
     let mut reminder = interval(Duration::from_secs(5));
     reminder.tick().await;
     loop {
-        // Cancel-safe: the answer is pinned outside, and a tick carries nothing.
+        // Cancel-safe: the request is pinned outside the loop, and a tick carries no data.
         tokio::select! {
             answer = &mut answer => return answer,
-            _ = reminder.tick() => progress.again("still asking"),
+            _ = reminder.tick() => progress.again("still trying"),
         }
     }
 }
@@ -82,7 +81,7 @@ async fn wait_for_rules(client: &Client, patience: Duration, progress: &mut Prog
         }
         if Instant::now() >= deadline {
             let line = format!(
-                "the node is taken in, but after {} s: {stage}; it goes on by itself, see `lvs-agent status`",
+                "the node has joined but is not ready after {} s ({stage}); it keeps trying, see `lvs-agent status`",
                 patience.as_secs()
             );
             return Err(CommandFailure::new(Exit::NoQuorum, line));
@@ -94,13 +93,12 @@ async fn wait_for_rules(client: &Client, patience: Duration, progress: &mut Prog
 /// The progress of a joining node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 enum JoinProgress {
-    /// Its own log has no entry of the cluster yet.
+    /// Its Raft log is still empty.
     WaitingForLog,
     /// It has the cluster's state, but not the entry that admits it.
     WaitingForOwnEntry,
-    /// It has the rules but has not put them in place yet.
+    /// It has the configuration but has not applied it to the kernel.
     WaitingForRules { have: u64, want: u64 },
-    /// It has everything.
     Done { revision: u64 },
 }
 
@@ -120,9 +118,9 @@ impl JoinProgress {
 impl std::fmt::Display for JoinProgress {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            JoinProgress::WaitingForLog => f.write_str("waiting for the cluster's log"),
-            JoinProgress::WaitingForOwnEntry => f.write_str("waiting for the cluster's list of members"),
-            JoinProgress::WaitingForRules { have, want } => write!(f, "putting the rules in place (revision {have} of {want})"),
+            JoinProgress::WaitingForLog => f.write_str("waiting for the Raft log"),
+            JoinProgress::WaitingForOwnEntry => f.write_str("waiting for the member list"),
+            JoinProgress::WaitingForRules { have, want } => write!(f, "applying the configuration (revision {have} of {want})"),
             JoinProgress::Done { revision } => write!(f, "done at revision {revision}"),
         }
     }
@@ -134,7 +132,7 @@ mod tests {
     use crate::api::status::sample;
 
     #[test]
-    fn a_join_is_done_when_the_node_knows_itself_and_has_the_rules() {
+    fn join_is_done_once_the_configuration_is_applied() {
         let mut status = sample::status();
         assert_eq!(JoinProgress::of(&status), JoinProgress::Done { revision: 7 });
         status.nodes[0].revision = 5;

@@ -1,4 +1,4 @@
-//! `lvs-agent leave`
+//! `lvs-agent leave`: removes this node from its cluster.
 
 use super::{inside, print_json};
 use crate::{
@@ -16,17 +16,17 @@ pub(super) async fn run(client: &Client, args: &LeaveArgs) -> Result<Exit, Comma
     let (node, id) = (&before.this, before.cluster.map(|cluster| cluster.id));
     let mut progress = Progress::begin();
     progress.step(if force {
-        "putting back what the agent changed here, without asking anybody"
+        "reverting local changes without contacting the cluster"
     } else {
-        "handing over and putting back what the agent changed here"
+        "handing over and reverting local changes"
     });
     match client.leave(&LeaveRequest { force, confirmed: yes }).await {
-        // The agent knows what is lost: it has checked the voters and the heard nodes, and would let the node go.
+        // The agent would allow it, but wants the consequences confirmed first.
         Err(ClientError::Refused { code: UNCONFIRMED, body }) => {
             let lost = body.error;
-            let otherwise = format!("{lost}; say --yes if {node} shall leave all the same");
-            if !terminal::confirm(&format!("{lost}. Leave all the same?"), &otherwise)? {
-                return Err(CommandFailure::new(Exit::Failed, format!("{node} stays in its cluster")));
+            let otherwise = format!("{lost}; pass --yes to remove {node} anyway");
+            if !terminal::confirm(&format!("{lost}. Leave anyway?"), &otherwise)? {
+                return Err(CommandFailure::new(Exit::Failed, format!("{node} is still a member")));
             }
             client.leave(&LeaveRequest { force, confirmed: true }).await?;
         }
@@ -37,7 +37,7 @@ pub(super) async fn run(client: &Client, args: &LeaveArgs) -> Result<Exit, Comma
     } else if force {
         let id = id.unwrap_or_default();
         terminal::print(&format!(
-            "this machine is in no cluster any more; nobody was told: where cluster {id} goes on, it counts {node} as a member until `lvs-agent node remove {node}` is run on a director, or {node} joins again with a token\n"
+            "this node has left without notifying the others: cluster {id} still lists {node} until you run `lvs-agent node remove {node}` on a director or {node} rejoins with a token\n"
         ))?;
     } else {
         terminal::print("this node has left its cluster\n")?;

@@ -1,4 +1,4 @@
-//! `lvs-agent maintenance`
+//! `lvs-agent maintenance`: starts or ends the maintenance of a node.
 
 use super::{
     print_json,
@@ -18,7 +18,6 @@ use crate::{
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// How often a node that comes back is looked at.
 const POLL: Duration = Duration::from_millis(250);
 
 pub(super) async fn run(client: &Client, args: &MaintenanceArgs) -> Result<Exit, CommandFailure> {
@@ -53,23 +52,23 @@ fn said(answer: &NodeMaintenanceAnswer) -> String {
     let end = match (on, servers.is_empty()) {
         (true, true) => format!("{node} is in maintenance: it holds no VIPs until `lvs-agent maintenance off {node}`\n"),
         (true, false) => format!(
-            "{node} is in maintenance: it holds no VIPs until `lvs-agent maintenance off {node}`, and {servers} gets no new connections\n"
+            "{node} is in maintenance: it holds no VIPs until `lvs-agent maintenance off {node}`; drained {servers}\n"
         ),
         (false, true) => format!("{node} is back in service\n"),
-        (false, false) => format!("{node} is back in service, and {servers} gets new connections as soon as it is up\n"),
+        (false, false) => format!("{node} is back in service; returning to rotation once healthy: {servers}\n"),
     };
     render::moves(moves) + &end
 }
 
-/// Waits until a director could hold a VIP group again; other nodes need not be waited for.
+/// Waits until a director can hold a VIP group again. Returns immediately for other roles.
 async fn until_back(client: &Client, node: &NodeName, within: Duration) -> Result<(), CommandFailure> {
     let (begun, mut progress) = (Instant::now(), Progress::begin());
     loop {
-        // The agent may be between two workers. Whatever it is, it is tried again until the time is up.
+        // The worker may be restarting, so retry any error until the timeout.
         if client.status().await.is_ok_and(|status| is_back(&status, node)) {
             return Ok(());
         }
-        let waits = format!("{node} could not hold a VIP group yet: see `lvs-agent status`");
+        let waits = format!("{node} cannot hold a VIP group yet: see `lvs-agent status`");
         if begun.elapsed() >= within {
             let line = format!("{node} is back in service, but after {}: {waits}", DurationText(within));
             return Err(CommandFailure::new(Exit::NoQuorum, line));

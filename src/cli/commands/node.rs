@@ -1,4 +1,4 @@
-//! `lvs-agent node`
+//! `lvs-agent node`: lists and manages members.
 
 use super::{inside, palette, print_json, print_table};
 use crate::{
@@ -18,7 +18,7 @@ pub(super) async fn run(client: &Client, command: &NodeCommand) -> Result<Exit, 
             if args.json {
                 print_json(&status.nodes)?;
             } else {
-                print_table(&render::nodes(&status, palette()), "the cluster's log is not here yet: nobody is known")?;
+                print_table(&render::nodes(&status, palette()), "no members are known yet: this node has not received the Raft log")?;
                 terminal::print(&render::barred(&status))?;
             }
         }
@@ -29,7 +29,7 @@ pub(super) async fn run(client: &Client, command: &NodeCommand) -> Result<Exit, 
             if args.json {
                 print_json(&serde_json::json!({ "allowed": name }))?;
             } else {
-                terminal::print(&format!("{name} may come back: run `lvs-agent join SEED` on it\n"))?;
+                terminal::print(&format!("{name} may rejoin: run `lvs-agent join SEED` on it\n"))?;
             }
         }
         NodeCommand::RenameRoles(args) => {
@@ -38,7 +38,7 @@ pub(super) async fn run(client: &Client, command: &NodeCommand) -> Result<Exit, 
             if args.json {
                 print_json(&serde_json::json!({ "name": name, "roles": roles }))?;
             } else {
-                terminal::print(&format!("{name} is {roles} from now on; write the same into its agent.toml\n"))?;
+                terminal::print(&format!("{name} now has the roles {roles}; set the same `roles` in its agent.toml\n"))?;
             }
         }
     }
@@ -50,21 +50,21 @@ async fn remove(client: &Client, args: &NodeRemoveArgs) -> Result<(), CommandFai
     let foreign = status.cluster.is_some_and(|cluster| cluster.security.authority.is_none());
     let member = |name: &NodeName| status.nodes.iter().find(|node| node.name == *name);
     let mut names: Vec<&NodeName> = args.names.iter().collect();
-    // Unreachable voters go first: each makes the majority smaller that the next removal needs.
+    // Remove unreachable voters first: each removal lowers the quorum that the next one needs.
     names.sort_by_key(|name| (member(name).map(|node| (node.reachable, !node.voter)), *name));
     names.dedup();
-    // A mistyped name is reported before anything is asked or removed.
+    // Report an unknown name before prompting or removing anything.
     if let Some(name) = names.iter().find(|name| member(name).is_none() && !foreign) {
-        return Err(CommandFailure::new(Exit::Refused, format!("no node is called {name}: `lvs-agent node list` shows them")));
+        return Err(CommandFailure::new(Exit::Refused, format!("no node named {name}: see `lvs-agent node list`")));
     }
     if names.len() > 1 && names.contains(&&status.this) {
-        let line = format!("{} is this node: leave it out, and use `lvs-agent leave` for it", status.this);
+        let line = format!("{} is this node: omit it here and use `lvs-agent leave` instead", status.this);
         return Err(CommandFailure::new(Exit::Invalid, line));
     }
     let listed = |names: &[&NodeName]| names.iter().map(|name| name.as_str()).collect::<Vec<_>>().join(", ");
     let back = if foreign { "`lvs-agent node allow`" } else { "a join token" };
-    let question = format!("take {} out of the cluster for good? Coming back needs {back}.", listed(&names));
-    if !args.yes && !terminal::confirm(&question, "say --yes if the node shall go")? {
+    let question = format!("Remove {} from the cluster permanently? Rejoining requires {back}.", listed(&names));
+    if !args.yes && !terminal::confirm(&question, "pass --yes to confirm the removal")? {
         return Err(CommandFailure::new(Exit::Failed, "no node was removed"));
     }
     for (done, name) in names.iter().enumerate() {
@@ -73,16 +73,16 @@ async fn remove(client: &Client, args: &NodeRemoveArgs) -> Result<(), CommandFai
             failure.lines.extend((names.len() > 1).then(|| format!("not removed: {}", listed(&names[done..]))));
             failure
         })?;
-        let bar = format!("its certificate lets it in no more until `lvs-agent node allow {name}`\n");
+        let bar = format!("its certificate is refused until you run `lvs-agent node allow {name}`\n");
         let bar = if foreign { bar } else { String::new() };
         if args.json {
             print_json(&serde_json::json!({ "removed": name }))?;
         } else if member(name).is_none() {
-            terminal::print(&format!("{name} was no member: {bar}"))?;
+            terminal::print(&format!("{name} was not a member: {bar}"))?;
         } else {
             terminal::print(&format!(
-                "{name} is removed: its certificate is worth nothing from now on, and the cluster replaces the keys that it knows\n\
-                 if it still runs, `lvs-agent leave` there puts back what the agent changed on it\n{bar}"
+                "removed {name}: its certificate is revoked, and the keys that it knows are being rotated\n\
+                 if it is still running, run `lvs-agent leave` there to revert the agent's changes\n{bar}"
             ))?;
         }
     }

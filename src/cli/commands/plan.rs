@@ -1,4 +1,4 @@
-//! `lvs-agent plan`
+//! `lvs-agent plan`: shows what a cluster file would change.
 
 use super::{cluster_file, palette, print_json};
 use crate::{
@@ -28,7 +28,7 @@ pub(super) async fn run(client: &Client, args: &PlanArgs) -> Result<Exit, Comman
     Ok(if args.exit_code && !plan.changes.is_empty() { Exit::Changes } else { Exit::Ok })
 }
 
-/// Checks the file without an agent.
+/// Validates the file without an agent.
 pub(super) fn offline(args: &PlanArgs) -> Result<Exit, CommandFailure> {
     let (file_name, text) = cluster_file(&args.file)?;
     let rules = cluster::parse_to_apply(&file_name, &text, args.prune)?;

@@ -1,4 +1,4 @@
-//! `lvs-agent recover`
+//! `lvs-agent recover`: rebuilds a cluster that has lost quorum.
 
 use super::{print_json, upgrade::too_old};
 use crate::{
@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
 
 const POLL: Duration = Duration::from_millis(250);
-/// The worker starts again and elects itself in this time.
+/// Time allowed for the worker to restart and elect itself leader.
 const LEADS_WITHIN: Duration = Duration::from_secs(60);
 /// The other nodes get this long to show up before they are listed as missing.
 const OTHERS_WITHIN: Duration = Duration::from_secs(5);
@@ -32,8 +32,8 @@ pub(super) async fn run(client: &Client, args: &RecoverArgs) -> Result<Exit, Com
         Some(path) => read(path).map(|(file, backup)| (Some(file), render::backup_summary(&backup)))?,
         None => (None, "this node's own copy of the state".to_owned()),
     };
-    let question = format!("Recover the cluster from {source}? The lost voters must be shut down for good.");
-    if !args.yes && !terminal::confirm(&question, "say --yes if the lost voters are shut down for good")? {
+    let question = format!("Recover the cluster from {source}? The lost voters must be shut down permanently.");
+    if !args.yes && !terminal::confirm(&question, "pass --yes if the lost voters are shut down permanently")? {
         return Err(CommandFailure::new(Exit::Failed, "nothing was changed"));
     }
     let mut progress = Progress::begin();
@@ -50,7 +50,7 @@ pub(super) async fn run(client: &Client, args: &RecoverArgs) -> Result<Exit, Com
     Ok(Exit::Ok)
 }
 
-/// The file's bytes and their content, checked before anything is asked or changed.
+/// Reads and validates a backup, before prompting or changing anything.
 fn read(path: &Path) -> Result<(Zeroizing<Vec<u8>>, Backup), CommandFailure> {
     let is_stdin = path == Path::new("-");
     let name = if is_stdin { "<stdin>".to_owned() } else { path.display().to_string() };
@@ -62,13 +62,13 @@ fn read(path: &Path) -> Result<(Zeroizing<Vec<u8>>, Backup), CommandFailure> {
     };
     read.map_err(|error| invalid(format!("cannot read {name}: {error}")))?;
     if file.len() > MAX_BACKUP_BYTES {
-        return Err(invalid(format!("{name} is not a backup: those have {} MiB at most", MAX_BACKUP_BYTES >> 20)));
+        return Err(invalid(format!("{name} is not a backup: it is larger than {} MiB", MAX_BACKUP_BYTES >> 20)));
     }
     let backup = Backup::decode(&file).map_err(|error| invalid(format!("{name} {error}")))?;
     Ok((file, backup))
 }
 
-/// Waits until the recovered cluster has a leader, and returns the members that it does not hear.
+/// Waits until the recovered cluster has a leader, and returns the unreachable members.
 async fn missing_nodes(client: &Client) -> Result<Vec<NodeName>, CommandFailure> {
     let (begun, mut led_since) = (Instant::now(), None);
     while begun.elapsed() < LEADS_WITHIN {
@@ -82,6 +82,6 @@ async fn missing_nodes(client: &Client) -> Result<Vec<NodeName>, CommandFailure>
         sleep(POLL).await;
     }
     let seconds = LEADS_WITHIN.as_secs();
-    let line = format!("the recovered state is on disk, but this node does not lead after {seconds} s: see `lvs-agent status`");
+    let line = format!("the recovered state is on disk, but this node is not the leader after {seconds} s: see `lvs-agent status`");
     Err(CommandFailure::new(Exit::Failed, line))
 }

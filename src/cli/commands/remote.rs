@@ -1,4 +1,4 @@
-//! The credentials for `--server`, from files: this client's certificate and key, and the CAs to trust.
+//! Loads the client certificate, key and trusted CAs for `--server`.
 
 use crate::{
     api::RemoteAgent,
@@ -14,7 +14,7 @@ use x509_parser::{certificate::X509Certificate, prelude::FromDer};
 pub(super) fn server(name: &str, args: &RemoteArgs) -> Result<RemoteAgent, CommandFailure> {
     let invalid = |line: String| CommandFailure::new(Exit::Invalid, line);
     let Some(cert) = &args.cert else {
-        let line = "--server needs a certificate: --cert FILE, as `lvs-agent identity create NAME` on a director writes it";
+        let line = "--server needs --cert FILE: create one with `lvs-agent identity create NAME` on a director";
         return Err(invalid(line.to_owned()));
     };
     let unusable = |error: files::FileError| invalid(with_sources(&error));
@@ -25,7 +25,7 @@ pub(super) fn server(name: &str, args: &RemoteArgs) -> Result<RemoteAgent, Comma
     let trusted = match &args.ca {
         Some(file) => files::external_authorities(file).map_err(unusable)?,
         None if roots.is_empty() => {
-            let line = format!("{} has no ca certificate in it: name the cluster's with --ca FILE", cert.display());
+            let line = format!("{} contains no CA certificate: pass the cluster's CA with --ca FILE", cert.display());
             return Err(invalid(line));
         }
         None => roots,
@@ -36,7 +36,7 @@ pub(super) fn server(name: &str, args: &RemoteArgs) -> Result<RemoteAgent, Comma
     Ok(RemoteAgent { name: name.to_owned(), credentials })
 }
 
-/// A root CA: no other CA has signed it.
+/// Returns true for a self-issued CA certificate.
 fn is_root(der: &[u8]) -> bool {
     X509Certificate::from_der(der).is_ok_and(|(_, x509)| x509.is_ca() && x509.subject().as_raw() == x509.issuer().as_raw())
 }

@@ -1,4 +1,5 @@
-//! `lvs-agent restart`: the worker first, which moves no VIP, then the guard, which gives its VIPs away first; neither before the others can spare it.
+//! `lvs-agent restart`: waits until it is safe, then restarts the worker, which moves no VIPs, and
+//! then the guard, which hands its VIPs over first.
 
 mod decide;
 mod service;
@@ -16,11 +17,10 @@ use decide::{Spared, how_to_go_back, may_mix, not_back, spared, worker_first};
 use std::{path::Path, time::Duration};
 use tokio::time::{Instant, sleep};
 
-/// How often the agent is asked.
 const POLL: Duration = Duration::from_millis(250);
-/// A new holder has copied the former holder's connections within this time, unless they are many.
+/// Time for the new director to copy the connections, unless there are very many.
 const COPIED_WITHIN: Duration = Duration::from_secs(1);
-/// HTTP status of an agent that knows no such request.
+/// HTTP status from an agent too old to have the route.
 const UNKNOWN: u16 = 404;
 
 pub(super) async fn run(client: &Client, data_dir: &Path, args: &RestartArgs) -> Result<Exit, CommandFailure> {
@@ -35,7 +35,7 @@ pub(super) async fn run(client: &Client, data_dir: &Path, args: &RestartArgs) ->
         restart.wait_until_spared().await?;
         match worker_first(&this, &restart.agent) {
             Ok(()) => restart.replace_worker().await?,
-            Err(why) => restart.progress.step(&format!("the worker is not replaced by itself: {why}")),
+            Err(why) => restart.progress.step(&format!("cannot restart the worker separately: {why}")),
         }
     }
     match by_systemd {
@@ -47,10 +47,10 @@ pub(super) async fn run(client: &Client, data_dir: &Path, args: &RestartArgs) ->
             }
             restart.restart_guard().await?;
         }
-        Err(why) if restart.replaced => restart.progress.step(&format!("the guard is not restarted: {why}")),
+        Err(why) if restart.replaced => restart.progress.step(&format!("not restarting the guard: {why}")),
         Err(why) => {
             let line = format!(
-                "nothing is restarted, because systemd does not run this agent ({why}): restart it with what has started it"
+                "nothing was restarted, because systemd does not manage this agent ({why}): restart it the way it was started"
             );
             return Err(CommandFailure::new(Exit::Failed, line));
         }
@@ -59,18 +59,18 @@ pub(super) async fn run(client: &Client, data_dir: &Path, args: &RestartArgs) ->
     Ok(Exit::Ok)
 }
 
-/// A restart under way.
+/// A restart in progress.
 struct Restart<'a> {
     client: &'a Client,
     args: &'a RestartArgs,
-    /// Who answered when it began,
+    /// The agent's version before the restart.
     agent: Version,
-    /// and what it said.
+    /// Its status before the restart.
     before: Status,
     progress: Progress,
-    /// What was done, and how long it took.
+    /// Completed steps and their durations.
     steps: Vec<(&'static str, Duration)>,
-    /// The worker is another one already.
+    /// True once the worker has been restarted.
     replaced: bool,
 }
 
@@ -91,7 +91,7 @@ impl Restart<'_> {
                     Spared::Yes => break,
                     Spared::NotYet(waits) => waits.join("; "),
                     Spared::Never(why) => {
-                        let line = format!("{}: {why}; with --force it is restarted all the same", self.undone());
+                        let line = format!("{}: {why}; use --force to restart anyway", self.undone());
                         return Err(CommandFailure::new(Exit::Refused, line));
                     }
                 },
@@ -100,7 +100,7 @@ impl Restart<'_> {
             };
             if begun.elapsed() >= self.patience() {
                 let line = format!(
-                    "{}: after {} s this still waits for {last}; with --force it does not wait",
+                    "{}: after {} s, still waiting for {last}; use --force to skip the wait",
                     self.undone(),
                     self.args.timeout
                 );
@@ -109,21 +109,21 @@ impl Restart<'_> {
             self.progress.step(&format!("waiting for {last}"));
             sleep(POLL).await;
         }
-        self.done("the others can do without this node", begun);
+        self.done("waited until the restart was safe", begun);
         Ok(())
     }
 
     fn undone(&self) -> &'static str {
-        if self.replaced { "the worker is replaced, the guard is not restarted" } else { "nothing is restarted" }
+        if self.replaced { "the worker was restarted, but not the guard" } else { "nothing was restarted" }
     }
 
     async fn replace_worker(&mut self) -> Result<(), CommandFailure> {
         let begun = Instant::now();
-        self.progress.step("replacing the worker; the guard goes on holding its VIPs");
+        self.progress.step("restarting the worker; the guard keeps its VIPs");
         match self.client.restart_worker().await {
             Ok(()) => {}
             Err(ClientError::Refused { code: UNKNOWN, .. }) => {
-                self.progress.step("the agent is too old to replace its worker by itself");
+                self.progress.step("the agent is too old to restart its worker separately");
                 return Ok(());
             }
             Err(error) => return Err(error.into()),
@@ -132,20 +132,20 @@ impl Restart<'_> {
         self.wait_until_back(begun)
             .await
             .map_err(|last| CommandFailure::new(Exit::Failed, how_to_go_back(&self.agent, &last, self.args.timeout)))?;
-        self.done("worker replaced, and back", begun);
+        self.done("worker restarted", begun);
         let runs = self.client.version().await?.version;
         let this = Version::this().version;
         if runs != this {
             let line = format!(
-                "the worker that was started is lvs-agent {runs}, this program is {this}: the agent's program is another file than this one, and its guard is not restarted"
+                "the new worker is lvs-agent {runs}, but this binary is {this}: the service runs a different binary, so the guard was not restarted"
             );
             return Err(CommandFailure::new(Exit::Failed, line));
         }
         Ok(())
     }
 
-    /// An older agent ends with its VIPs, before their new holders can ask for its connections.
-    /// Where the move fails, the guard still gives the VIPs up when it stops.
+    /// Moves the VIPs first, because an older agent exits before the new director can copy its
+    /// connections. If the move fails, the guard still releases the VIPs when it stops.
     async fn move_vips(&mut self) {
         let Ok(status) = self.client.status().await else { return };
         let held = status.vips.iter().filter(|vip| vip.holder.as_ref() == Some(&status.this)).count();
@@ -155,30 +155,30 @@ impl Restart<'_> {
         self.progress.step("moving the VIPs to other directors");
         match self.client.switch_over(&SwitchoverRequest { group: None, to: None, force: false }, held).await {
             Ok(_) => sleep(COPIED_WITHIN).await,
-            Err(error) => self.progress.step(&format!("the VIPs move when the agent stops: {error}")),
+            Err(error) => self.progress.step(&format!("the VIPs will move when the agent stops: {error}")),
         }
     }
 
     async fn restart_guard(&mut self) -> Result<(), CommandFailure> {
-        // The worker that is replaced together with the guard.
+        // Note the current worker's PID, to recognise its successor.
         let asked = self.client.version().await;
         self.agent.pid = asked.map_or(self.agent.pid, |now| now.pid);
         let begun = Instant::now();
-        self.progress.step("restarting the service, which gives its VIPs away first");
+        self.progress.step("restarting the service; it hands its VIPs over first");
         let failed = |why: String| {
-            let line = format!("the agent is not back: {why}; see `systemctl status lvs-agent` and `journalctl -u lvs-agent`");
+            let line = format!("the agent did not come back: {why}; see `systemctl status lvs-agent` and `journalctl -u lvs-agent`");
             CommandFailure::new(Exit::Failed, line)
         };
         service::restart().await.map_err(failed)?;
-        self.wait_until_back(begun).await.map_err(|last| failed(format!("after {} s {last}", self.args.timeout)))?;
-        self.done("guard and worker restarted, and back", begun);
+        self.wait_until_back(begun).await.map_err(|last| failed(format!("after {} s, {last}", self.args.timeout)))?;
+        self.done("guard and worker restarted", begun);
         Ok(())
     }
 
-    /// Waits until another worker answers and has what the one before it had.
+    /// Waits until a new worker responds and has caught up with its predecessor.
     ///
     /// # Errors
-    /// What was missing last.
+    /// The last unmet condition.
     async fn wait_until_back(&mut self, begun: Instant) -> Result<(), String> {
         loop {
             let last = match self.looks_back(begun.elapsed()).await {
@@ -196,9 +196,10 @@ impl Restart<'_> {
 
     async fn looks_back(&self, waited: Duration) -> Result<Option<String>, ClientError> {
         let answers = self.client.version().await?;
-        // An agent that does not tell its process was restarted by systemd, which has waited for it.
+        // An old agent reports no PID. systemd has restarted it and waited for it, so assume it is
+        // new.
         if answers.pid.is_some() && answers.pid == self.agent.pid {
-            return Ok(Some("the former worker answers still".to_owned()));
+            return Ok(Some("the old worker is still responding".to_owned()));
         }
         Ok(not_back(&self.before, &self.client.status().await?, waited))
     }
@@ -218,10 +219,10 @@ impl Restart<'_> {
             }));
         }
         let mut text = if all {
-            format!("{node} runs lvs-agent {now}, guard and worker; before it was {former}\n")
+            format!("{node} now runs lvs-agent {now} in guard and worker (was {former})\n")
         } else {
             format!(
-                "worker replaced, it runs lvs-agent {now}; the guard still runs version {guard}: restart it with what has started it\n"
+                "the worker now runs lvs-agent {now}; the guard still runs {guard}: restart it the way it was started\n"
             )
         };
         for (step, took) in &self.steps {
@@ -231,7 +232,7 @@ impl Restart<'_> {
     }
 }
 
-/// An agent that is busy, or between two workers.
+/// Returns true for errors from an agent that is busy or between workers.
 fn is_passing(error: &ClientError) -> bool {
     matches!(error, ClientError::NotReachable { .. } | ClientError::NoAnswer(_) | ClientError::Protocol(_))
 }

@@ -1,4 +1,4 @@
-//! `lvs-agent keys rotate` and `lvs-agent ca rotate`: begin a rotation, then show its progress.
+//! `lvs-agent keys rotate` and `ca rotate`: start a rotation and show its progress.
 
 use super::{inside, print_json};
 use crate::{
@@ -12,10 +12,8 @@ use crate::{
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// How often the agent is asked for the progress.
 const POLL: Duration = Duration::from_millis(500);
 
-/// What is replaced.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum RotationSubject {
     /// The gossip key.
@@ -38,8 +36,8 @@ pub(super) async fn run(client: &Client, what: RotationSubject, args: &RotateArg
     }
     let name = what.name();
     match after {
-        None => terminal::print(&format!("the {name} is being replaced: `lvs-agent status` shows how far it is\n"))?,
-        Some(after) => terminal::print(&format!("the {name} is replaced: {} is in use\n", what.current(&after)))?,
+        None => terminal::print(&format!("started rotating the {name}: `lvs-agent status` shows the progress\n"))?,
+        Some(after) => terminal::print(&format!("rotated the {name}: {} is in use\n", what.current(&after)))?,
     }
     remind(&ending)?;
     Ok(Exit::Ok)
@@ -47,16 +45,16 @@ pub(super) async fn run(client: &Client, what: RotationSubject, args: &RotateArg
 
 async fn security(client: &Client) -> Result<SecurityStatus, CommandFailure> {
     let cluster = inside(client).await?.cluster;
-    Ok(cluster.map(|cluster| cluster.security).expect("inside of a cluster there is one"))
+    Ok(cluster.map(|cluster| cluster.security).expect("a member has a cluster status"))
 }
 
-/// Remote identities are of the former CA.
+/// Lists the remote identities that expire with the old CA.
 fn remind(ending: &[IdentityStatus]) -> Result<(), CommandFailure> {
     let names: Vec<String> = ending.iter().map(|known| known.name.to_string()).collect();
     match names.is_empty() {
         true => Ok(()),
         false => terminal::print(&format!(
-            "remote identities end with the former ca and need new certificates (`identity create`): {}\n",
+            "these remote identities expire with the old CA and need new certificates (`identity create`): {}\n",
             names.join(", ")
         )),
     }
@@ -79,23 +77,23 @@ async fn watch(
                     Some(stage) => stage,
                 }
             }
-            // The agent may be restarted meanwhile, or busy.
+            // The agent may be restarting or busy.
             Err(
                 error @ (ClientError::NotReachable { .. } | ClientError::ServerNotReachable { .. } | ClientError::NoAnswer(_)),
             ) => error.to_string(),
-            // A remote administrator's own certificate, and the CA that it knows, are what is being replaced.
+            // A CA rotation invalidates a remote administrator's own certificate and trusted CA.
             Err(error) => return Err(goes_on(what, &CommandFailure::from(error).lines.join("; "))),
         };
         progress.step(&last);
         if Instant::now() >= deadline {
-            return Err(goes_on(what, &format!("not done within {} s: {last}", args.timeout)));
+            return Err(goes_on(what, &format!("not finished within {} s: {last}", args.timeout)));
         }
         sleep(POLL).await;
     }
 }
 
 fn goes_on(what: RotationSubject, why: &str) -> CommandFailure {
-    let line = format!("replacing the {} goes on by itself, see `lvs-agent status`; but {why}", what.name());
+    let line = format!("the {} rotation continues in the background (see `lvs-agent status`), but this command stopped waiting: {why}", what.name());
     CommandFailure::new(Exit::NoQuorum, line)
 }
 
@@ -103,11 +101,11 @@ impl RotationSubject {
     fn name(self) -> &'static str {
         match self {
             RotationSubject::Key => "gossip key",
-            RotationSubject::Authority => "ca",
+            RotationSubject::Authority => "CA",
         }
     }
 
-    /// The one in use.
+    /// Returns the key or CA in use.
     fn current(self, security: &SecurityStatus) -> String {
         let current = match self {
             RotationSubject::Key => security.key.map(|key| key.to_string()),
@@ -116,7 +114,7 @@ impl RotationSubject {
         current.unwrap_or_else(|| "none".to_owned())
     }
 
-    /// The others that are still, or already, accepted.
+    /// Returns the other accepted keys or CAs.
     fn others(self, security: &SecurityStatus) -> Vec<String> {
         match self {
             RotationSubject::Key => security.other_keys.iter().map(ToString::to_string).collect(),
@@ -124,13 +122,13 @@ impl RotationSubject {
         }
     }
 
-    /// The progress; `None` when the rotation is done.
+    /// Describes the progress, or returns `None` once the rotation is finished.
     fn stage(self, before: &SecurityStatus, now: &SecurityStatus) -> Option<String> {
         let (former, current, others) = (self.current(before), self.current(now), self.others(now));
         let words = match (former == current, others.is_empty()) {
-            (true, true) => format!("the new {} is on its way to this node", self.name()),
-            (true, false) => format!("{} goes to all nodes", others.join(", ")),
-            (false, false) => format!("{current} is in use, {} still counts", others.join(", ")),
+            (true, true) => format!("waiting for the new {} to reach this node", self.name()),
+            (true, false) => format!("distributing {} to all nodes", others.join(", ")),
+            (false, false) => format!("{current} is in use, {} is still accepted", others.join(", ")),
             (false, true) => return None,
         };
         Some(now.rotating.as_ref().map_or(words.clone(), |rotating| format!("{words} ({rotating})")))
@@ -143,7 +141,7 @@ mod tests {
     use crate::model::KeyId;
 
     #[test]
-    fn a_rotation_is_done_when_the_new_key_is_alone() {
+    fn rotation_ends_when_only_the_new_key_remains() {
         let ring = |key, others: &[u16]| SecurityStatus {
             key: Some(KeyId(key)),
             other_keys: others.iter().copied().map(KeyId).collect(),
@@ -151,9 +149,9 @@ mod tests {
         };
         let before = ring(1, &[]);
         let stage = |now| RotationSubject::Key.stage(&before, &now);
-        assert_eq!(stage(ring(1, &[])).unwrap(), "the new gossip key is on its way to this node");
-        assert_eq!(stage(ring(1, &[2])).unwrap(), "k2 goes to all nodes");
-        assert_eq!(stage(ring(2, &[1])).unwrap(), "k2 is in use, k1 still counts");
+        assert_eq!(stage(ring(1, &[])).unwrap(), "waiting for the new gossip key to reach this node");
+        assert_eq!(stage(ring(1, &[2])).unwrap(), "distributing k2 to all nodes");
+        assert_eq!(stage(ring(2, &[1])).unwrap(), "k2 is in use, k1 is still accepted");
         assert_eq!(stage(ring(2, &[])), None);
     }
 }

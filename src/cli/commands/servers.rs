@@ -1,4 +1,4 @@
-//! `lvs-agent drain`, `disable`, `enable` and `weight`
+//! `lvs-agent drain`, `disable`, `enable` and `weight`: overrides for real servers.
 
 use super::print_json;
 use crate::{
@@ -14,11 +14,11 @@ use crate::{
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// How long after an answer directors are asked again, at least.
+/// Minimum pause between polls of the directors.
 const POLL: Duration = Duration::from_millis(500);
-/// Large tables take long to read: the directors have so many times as long a rest.
+/// Large tables are slow to read, so pause for this multiple of the last poll's duration.
 const REST: u32 = 4;
-/// How long `--wait` waits, where nothing else is said: longer than the five minutes for which IPVS remembers a UDP flow.
+/// Default timeout for `--wait`. Longer than the five minutes for which IPVS keeps a UDP flow.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(600);
 
 pub(super) async fn drain(client: &Client, args: &DrainArgs) -> Result<Exit, CommandFailure> {
@@ -35,14 +35,15 @@ pub(super) async fn drain(client: &Client, args: &DrainArgs) -> Result<Exit, Com
 /// Servers that have just been drained.
 #[derive(Clone, Copy)]
 pub(super) struct Drained<'a> {
-    /// What the administrator calls them.
+    /// The name that the operator used, for messages.
     pub named: &'a str,
     pub servers: &'a [ServerOfService],
-    /// Where that stands in the Raft log.
+    /// Raft log index of the drain.
     pub log_index: u64,
 }
 
-/// Waits until no more connections than `may_stay` are left, or the time is up. `is_json`: the output is for a program.
+/// Waits until at most `max_remaining` connections are left, or the timeout passes. `is_json`
+/// suppresses the final message.
 pub(super) async fn until_drained(
     client: &Client,
     drained: Drained<'_>,
@@ -55,7 +56,7 @@ pub(super) async fn until_drained(
         let asked = Instant::now();
         let left = match client.maintained().await {
             Ok(list) if list.log_index < drained.log_index => {
-                "the agent has just started and does not know of the drain yet".to_owned()
+                "the agent has just started and has not applied the drain yet".to_owned()
             }
             Ok(list) => {
                 let remaining = Remaining::of(&list, drained.servers).map_err(|why| CommandFailure::new(Exit::Failed, why))?;
@@ -67,7 +68,7 @@ pub(super) async fn until_drained(
                 }
                 remaining.told
             }
-            // The agent may be between two workers. Whatever it is, it is tried again until the time is up.
+            // The worker may be restarting, so retry any error until the timeout.
             Err(error) => error.to_string(),
         };
         progress.step(&left);
@@ -82,7 +83,7 @@ pub(super) async fn until_drained(
 
 pub(super) async fn disable(client: &Client, args: &ServersArgs) -> Result<Exit, CommandFailure> {
     let answer = change(client, args, MaintenanceChange::Disable).await?;
-    tell(args, &answer, "is disabled: it is out of IPVS")
+    tell(args, &answer, "is disabled and removed from IPVS")
 }
 
 pub(super) async fn enable(client: &Client, args: &ServersArgs) -> Result<Exit, CommandFailure> {
@@ -91,7 +92,7 @@ pub(super) async fn enable(client: &Client, args: &ServersArgs) -> Result<Exit, 
         if answer.drained_by_node.contains(server) {
             "stays drained while its node is in maintenance: see `lvs-agent maintenance off`"
         } else {
-            "is in service: it gets new connections as soon as it is up"
+            "is enabled: it gets new connections once it is healthy"
         }
     })
 }
@@ -99,15 +100,15 @@ pub(super) async fn enable(client: &Client, args: &ServersArgs) -> Result<Exit, 
 pub(super) async fn weight(client: &Client, args: &WeightArgs) -> Result<Exit, CommandFailure> {
     let (change_to, done) = match args.weight {
         Some(weight) => {
-            (MaintenanceChange::Weight(Weight(weight)), format!("has weight {weight}, whatever the cluster file says"))
+            (MaintenanceChange::Weight(Weight(weight)), format!("has weight {weight}, overriding the cluster file"))
         }
-        None => (MaintenanceChange::ResetWeight, "has the weight of the cluster file again".to_owned()),
+        None => (MaintenanceChange::ResetWeight, "has its configured weight again".to_owned()),
     };
     let answer = change(client, &args.of, change_to).await?;
     tell(&args.of, &answer, &done)
 }
 
-/// Makes the change, and warns at once: who waits afterwards may want to think again.
+/// Makes the change and prints its warnings immediately, before any `--wait`.
 async fn change(client: &Client, args: &ServersArgs, change: MaintenanceChange) -> Result<MaintenanceAnswer, CommandFailure> {
     let server = args.selector().map_err(|why| CommandFailure::new(Exit::Invalid, why))?;
     let answer = client.maintain(&MaintenanceRequest { server, change }).await?;
@@ -133,46 +134,46 @@ fn tell_each<'a>(
     Ok(Exit::Ok)
 }
 
-/// What is left of the connections to servers that are drained.
+/// The connections that drained servers still have.
 #[derive(Debug, PartialEq, Eq)]
 struct Remaining {
-    /// `None`: a director did not answer.
+    /// `None` if a director did not respond.
     connections: Option<u64>,
-    /// No director gives them new ones.
+    /// True once no director sends them new connections.
     is_settled: bool,
     told: String,
 }
 
 impl Remaining {
     /// # Errors
-    /// Somebody has ended the drain meanwhile.
+    /// The drain was cancelled in the meantime.
     fn of(list: &MaintenanceList, servers: &[ServerOfService]) -> Result<Self, String> {
         let mut drained: Vec<&MaintainedServer> = Vec::new();
         for server in servers {
             let found = list.servers.iter().find(|known| known.of == *server && known.maintenance.state.is_some());
             let ServerOfService { service, server } = server;
             drained.push(found.ok_or_else(|| {
-                format!("{service}/{server} is drained no more: somebody has enabled it, or it went from the rules")
+                format!("{service}/{server} is no longer drained: it was enabled or removed from the configuration")
             })?);
         }
-        // A server that was disabled meanwhile has none.
+        // A server that was disabled in the meantime has no connections.
         let connections: Option<u64> = drained.iter().map(|server| server.maintenance.connections).sum();
         let is_settled = !drained.iter().any(|server| server.takes_new);
         let persistent: u64 = drained.iter().map(|server| server.persistent).sum();
         let mut told = match connections {
-            Some(1) => "1 connection is left".to_owned(),
-            Some(count) => format!("{count} connections are left"),
-            None => format!("not every director answers: {}", list.silent.join("; ")),
+            Some(1) => "1 connection remains".to_owned(),
+            Some(count) => format!("{count} connections remain"),
+            None => format!("some directors did not respond: {}", list.silent.join("; ")),
         };
         if !is_settled {
-            told += ", and a director still gives it new ones";
+            told += ", and a director is still sending new ones";
         }
         if persistent > 0 {
-            told += &format!(", {persistent} clients may come back by persistence");
+            told += &format!(", {persistent} persistent clients may return");
         }
         if !list.unheard.is_empty() {
             let unheard: Vec<&str> = list.unheard.iter().map(|node| node.as_str()).collect();
-            told += &format!("; without those of {}, which is not heard", unheard.join(", "));
+            told += &format!("; not counting unreachable {}", unheard.join(", "));
         }
         Ok(Self { connections, is_settled, told })
     }
@@ -184,7 +185,7 @@ mod tests {
     use crate::{api::MaintenanceStatus, model::Halt};
 
     #[test]
-    fn a_drain_counts_only_what_every_director_that_is_heard_has_told() {
+    fn remaining_counts_only_reachable_directors() {
         let of = ServerOfService { service: "http".parse().unwrap(), server: "r1".parse().unwrap() };
         let server = |connections, takes_new| MaintainedServer {
             of: of.clone(),
@@ -199,14 +200,14 @@ mod tests {
             silent: vec!["d1: gone".to_owned()],
         };
         let told = |server| Remaining::of(&list(server), std::slice::from_ref(&of)).unwrap();
-        let without = "; without those of d2, which is not heard";
+        let without = "; not counting unreachable d2";
         assert_eq!(
             told(server(Some(1), false)),
-            Remaining { connections: Some(1), is_settled: true, told: format!("1 connection is left{without}") }
+            Remaining { connections: Some(1), is_settled: true, told: format!("1 connection remains{without}") }
         );
         assert!(!told(server(Some(0), true)).is_settled);
-        assert_eq!(told(server(None, false)).told, format!("not every director answers: d1: gone{without}"));
+        assert_eq!(told(server(None, false)).told, format!("some directors did not respond: d1: gone{without}"));
         let ended = Remaining::of(&MaintenanceList::default(), &[of]).unwrap_err();
-        assert!(ended.starts_with("http/r1 is drained no more"), "{ended}");
+        assert!(ended.starts_with("http/r1 is no longer drained"), "{ended}");
     }
 }

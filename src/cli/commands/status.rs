@@ -1,4 +1,4 @@
-//! `lvs-agent status`
+//! `lvs-agent status`: shows the cluster, once or continuously.
 
 use super::{palette, print_json};
 use crate::{
@@ -12,7 +12,7 @@ use std::{
 };
 use tokio::time::{sleep, timeout};
 
-/// How long directors may take to count the connections of drained servers.
+/// Timeout for counting the connections of drained servers.
 const COUNTED_WITHIN: Duration = Duration::from_secs(2);
 
 pub(super) async fn run(client: &Client, args: &StatusArgs) -> Result<Exit, CommandFailure> {
@@ -23,7 +23,7 @@ pub(super) async fn run(client: &Client, args: &StatusArgs) -> Result<Exit, Comm
     }
 }
 
-/// What the agent knows, and the connections that drained servers still have, for which it asks the directors.
+/// Fetches the status, and adds the connection counts of drained servers from the directors.
 pub(super) async fn counted(client: &Client, service: Option<&ServiceName>) -> Result<Status, ClientError> {
     let mut status = client.status_of(service).await?;
     let servers = status.services.iter_mut().flat_map(|service| service.servers.iter_mut().map(|server| (&service.name, server)));
@@ -36,7 +36,7 @@ pub(super) async fn counted(client: &Client, service: Option<&ServiceName>) -> R
     if drained.is_empty() {
         return Ok(status);
     }
-    // Directors that do not answer must not keep a person from the rest.
+    // Unresponsive directors must not delay the rest of the status.
     if let Ok(Ok(list)) = timeout(COUNTED_WITHIN, client.maintained()).await {
         for (server, said) in &mut drained {
             let known = list.servers.iter().find(|known| known.of == *server);
@@ -71,7 +71,7 @@ async fn follow_json(client: &Client, args: &StatusArgs, every: Duration) -> Res
     }
 }
 
-/// Continues when the agent does not answer for a while, so that a restart can be watched.
+/// Keeps going while the agent is down, so that a restart can be watched.
 async fn follow(client: &Client, args: &StatusArgs, every: Duration) -> Result<Exit, CommandFailure> {
     let in_place = stdout().is_terminal();
     if in_place {

@@ -1,4 +1,4 @@
-//! `lvs-agent switchover`
+//! `lvs-agent switchover`: moves VIP groups to another director.
 
 use super::print_json;
 use crate::{
@@ -14,13 +14,13 @@ use crate::{
 use std::{pin::pin, time::Duration};
 use tokio::time::{Instant, sleep};
 
-/// How long `--wait` waits, where nothing else is said.
+/// Default timeout for `--wait`.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// How often it is tried meanwhile.
+/// Retry interval for `--wait`.
 const POLL: Duration = Duration::from_millis(500);
-/// How often it is counted what is left.
+/// Interval between progress updates.
 const LOOK: Duration = Duration::from_secs(2);
-/// HTTP statuses of refusals that may be over soon: by the cluster's state, and for want of a majority.
+/// HTTP statuses that `--wait` retries: refused by the cluster's state, and no quorum.
 const PASSING: [u16; 2] = [409, 503];
 
 pub(super) async fn run(client: &Client, args: &SwitchoverArgs) -> Result<Exit, CommandFailure> {
@@ -44,14 +44,14 @@ pub(super) async fn run(client: &Client, args: &SwitchoverArgs) -> Result<Exit, 
     Ok(Exit::Ok)
 }
 
-/// How many VIP groups a node holds; `None`: the one that is asked.
+/// Returns the number of VIP groups active on `node`, or on the responding node.
 pub(super) async fn held_by(client: &Client, node: Option<&NodeName>) -> Result<usize, ClientError> {
     let status = client.status().await?;
     let node = node.unwrap_or(&status.this);
     Ok(status.vips.iter().filter(|vip| vip.holder.as_ref() == Some(node)).count())
 }
 
-/// Waits until so many VIP groups of that node have been moved. Many take minutes: a terminal shows how many are left.
+/// Awaits `moved`. Moving many groups takes minutes, so on a terminal this shows how many are left.
 pub(super) async fn counted_down<T>(
     client: &Client,
     node: Option<&NodeName>,
@@ -68,14 +68,14 @@ pub(super) async fn counted_down<T>(
             sleep(LOOK).await;
             held_by(client, node).await
         };
-        // Both arms are cancel-safe: the move is waited for again, and who holds what is asked anew.
+        // Cancel-safe: the move is pinned outside the loop, and the count is requested again.
         let left = tokio::select! {
             moved = &mut moved => return moved,
             left = counted => left,
         };
-        // Whatever is wrong with the agent, the request itself will say.
+        // Ignore errors here: the move request reports them.
         if let Ok(left) = left {
-            progress.step(&format!("VIP groups that are left to move: {left}"));
+            progress.step(&format!("VIP groups left to move: {left}"));
         }
     }
 }

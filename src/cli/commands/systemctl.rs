@@ -1,4 +1,4 @@
-//! systemctl, which starts and stops the service lvs-agent: one call, its deadline, its words.
+//! Runs systemctl with a timeout.
 
 use crate::base::errors::with_sources;
 use std::{
@@ -10,39 +10,39 @@ use tokio::{process::Command, time::timeout};
 /// The agent's unit.
 pub(super) const UNIT: &str = "lvs-agent.service";
 
-/// Runs systemctl to its end, which has to be a good one, and returns what it said.
+/// Runs systemctl and returns its stdout.
 ///
 /// # Errors
-/// Why it could not be run, that it has not ended within `limit`, or the first line of what it complained of.
+/// It could not be run, timed out or failed. A failure includes the first line of its stderr.
 pub(super) async fn done(words: &[&str], limit: Duration) -> Result<String, String> {
     let output = run(words, limit).await?;
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
     let said = String::from_utf8_lossy(&output.stderr);
-    let said = said.trim().lines().next().unwrap_or("it does not say why").trim_end_matches('.').to_owned();
+    let said = said.trim().lines().next().unwrap_or("no error message").trim_end_matches('.').to_owned();
     Err(format!("`systemctl {}` failed: {said}", words.join(" ")))
 }
 
-/// Runs systemctl to its end, good or not.
+/// Runs systemctl and returns its output, whatever the exit status.
 ///
 /// # Errors
-/// Why it could not be run, or that it has not ended within `limit`.
+/// It could not be run, or timed out.
 pub(super) async fn run(words: &[&str], limit: Duration) -> Result<Output, String> {
     let line = format!("`systemctl {}`", words.join(" "));
     let mut command = Command::new("systemctl");
     command.args(["--no-pager", "--no-ask-password"]).args(words).kill_on_drop(true).stdin(Stdio::null());
     match timeout(limit, command.output()).await {
         Ok(Ok(output)) => Ok(output),
-        Ok(Err(error)) => Err(format!("{line} cannot be run: {}", with_sources(&error))),
+        Ok(Err(error)) => Err(format!("cannot run {line}: {}", with_sources(&error))),
         Err(_) => Err(format!(
-            "{line} has not ended within {} s: see `systemctl status {UNIT}` and `systemctl list-jobs`",
+            "{line} did not finish within {} s: see `systemctl status {UNIT}` and `systemctl list-jobs`",
             limit.as_secs()
         )),
     }
 }
 
-/// The value of a property in what `systemctl show` printed.
+/// Extracts a property from the output of `systemctl show`.
 pub(super) fn property<'a>(shown: &'a str, name: &str) -> Option<&'a str> {
     shown.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='))
 }

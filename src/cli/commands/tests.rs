@@ -1,4 +1,4 @@
-//! Every command against a server in memory, with its exit code.
+//! Runs every command against a fake agent and checks its exit code.
 
 use super::*;
 use crate::{
@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 const WEB: &str = "[[vip]]\nname = \"web\"\naddresses = [\"10.0.0.100\"]\ninterface = \"eth0\"\n";
 
-/// Runs a command line (without the program's name) against the agent at `place`.
+/// Runs a command line, without the program name, against the agent in `dir`.
 async fn exit(place: &SocketDir, line: &str) -> Exit {
     let words = ["lvs-agent", "--socket"].map(str::to_owned).into_iter().chain([place.socket().display().to_string()]);
     let args = Args::try_parse_from(words.chain(line.split(' ').map(str::to_owned))).unwrap();
@@ -25,10 +25,10 @@ async fn exit(place: &SocketDir, line: &str) -> Exit {
 }
 
 #[tokio::test]
-async fn commands_end_as_documented() {
+async fn commands_exit_as_documented() {
     let (place, fake) = (SocketDir::new("commands"), Arc::new(Fake::default()));
     assert_eq!(exit(&place, "status").await, Exit::NotReachable);
-    assert_eq!(exit(&place, "version --json").await, Exit::Ok, "which program this is can be said without an agent");
+    assert_eq!(exit(&place, "version --json").await, Exit::Ok, "version needs no agent");
     let listener = AdminListener::bind(&place.socket()).unwrap();
     tokio::spawn(api::serve(listener, fake.clone(), CancellationToken::new()));
 
@@ -43,21 +43,21 @@ async fn commands_end_as_documented() {
     assert_eq!(exit(&place, &format!("plan {bad}")).await, Exit::Invalid);
     assert_eq!(exit(&place, &format!("plan --offline {bad}")).await, Exit::Invalid);
     assert_eq!(exit(&place, &format!("check {bad}")).await, Exit::Invalid);
-    assert_eq!(exit(&place, &format!("check {good}")).await, Exit::Invalid, "there is nothing to ask");
+    assert_eq!(exit(&place, &format!("check {good}")).await, Exit::Invalid, "the file has no health checks");
     assert_eq!(exit(&place, &format!("apply {bad}")).await, Exit::Invalid);
     assert_eq!(exit(&place, &format!("apply {good}.missing")).await, Exit::Invalid);
     assert_eq!(exit(&place, &format!("apply --if-revision 9 {good}")).await, Exit::Refused);
-    assert_eq!(fake.rules.lock().unwrap().0, 0, "nothing of that was applied");
+    assert_eq!(fake.rules.lock().unwrap().0, 0, "nothing was applied");
     assert_eq!(exit(&place, &format!("apply --if-revision 0 {good}")).await, Exit::Ok);
     assert_eq!(fake.rules.lock().unwrap().0, 1);
     let exported = place.socket().with_file_name("exported.toml").display().to_string();
     assert_eq!(exit(&place, &format!("export --output {exported}")).await, Exit::Ok);
-    assert_eq!(std::fs::metadata(&exported).unwrap().permissions().mode() & 0o777, 0o600, "keys may be in it");
-    assert_eq!(exit(&place, &format!("plan --exit-code --json {exported}")).await, Exit::Ok, "an export applies to nothing");
+    assert_eq!(std::fs::metadata(&exported).unwrap().permissions().mode() & 0o777, 0o600, "the file may contain keys");
+    assert_eq!(exit(&place, &format!("plan --exit-code --json {exported}")).await, Exit::Ok, "an export has no changes");
     assert_eq!(exit(&place, "init").await, Exit::Refused);
     assert_eq!(exit(&place, "join").await, Exit::NoQuorum);
     assert_eq!(exit(&place, "leave").await, Exit::NoQuorum);
-    assert_eq!(exit(&place, "leave --force").await, Exit::Ok, "nobody is asked");
+    assert_eq!(exit(&place, "leave --force").await, Exit::Ok, "no other node is contacted");
     assert_eq!(exit(&place, "leave --force --json").await, Exit::Ok);
     assert_eq!(exit(&place, "withdraw").await, Exit::Ok);
     assert_eq!(exit(&place, "withdraw --json").await, Exit::Ok);
@@ -69,14 +69,14 @@ async fn commands_end_as_documented() {
 }
 
 #[tokio::test]
-async fn a_drain_is_waited_for_and_its_timeout_has_an_exit_code_of_its_own() {
+async fn drain_wait_has_its_own_timeout_exit_code() {
     let (place, fake) = (SocketDir::new("drain"), Arc::new(Fake::default()));
     serve(&place, &fake);
     assert_eq!(exit(&place, "drain r9").await, Exit::Invalid);
     assert_eq!(exit(&place, "drain http/r1 --service mail").await, Exit::Invalid);
     assert_eq!(exit(&place, "drain r1 --wait --json").await, Exit::Ok);
     fake.connections.store(3, std::sync::atomic::Ordering::SeqCst);
-    assert_eq!(exit(&place, "drain r1").await, Exit::Ok, "nobody waits");
+    assert_eq!(exit(&place, "drain r1").await, Exit::Ok, "without --wait it returns immediately");
     assert_eq!(exit(&place, "drain r1 --wait --until-conns 3").await, Exit::Ok);
     assert_eq!(exit(&place, "drain r1 --wait --until-conns 2 --timeout 1s").await, Exit::Connected);
     let is_drained = |fake: &Fake| fake.maintenance.lock().unwrap().values().all(|said| said.halt.is_some());
@@ -88,11 +88,11 @@ async fn a_drain_is_waited_for_and_its_timeout_has_an_exit_code_of_its_own() {
 }
 
 #[tokio::test]
-async fn vips_are_moved_and_nodes_emptied_and_refusals_can_be_waited_out() {
+async fn switchover_and_maintenance_exit_codes() {
     let (place, fake) = (SocketDir::new("switchover"), Arc::new(Fake::default()));
     serve(&place, &fake);
     assert_eq!(exit(&place, "switchover").await, Exit::Refused);
-    assert_eq!(exit(&place, "switchover --wait --timeout 1s").await, Exit::Refused, "nobody comes");
+    assert_eq!(exit(&place, "switchover --wait --timeout 1s").await, Exit::Refused, "no director becomes available");
     for line in ["switchover --to d2", "switchover web --to d1 --json", "maintenance on --wait", "maintenance on d2 --json"] {
         assert_eq!(exit(&place, line).await, Exit::Ok, "{line}");
     }
@@ -106,13 +106,13 @@ async fn vips_are_moved_and_nodes_emptied_and_refusals_can_be_waited_out() {
 }
 
 #[tokio::test]
-async fn warnings_refuse_where_that_is_asked_for_and_only_there() {
+async fn warnings_fail_only_with_strict() {
     let (place, fake) = (SocketDir::new("warnings"), Arc::new(Fake::default()));
     serve(&place, &fake);
     let file = place.socket().with_file_name("web.toml");
     std::fs::write(&file, WEB).unwrap();
     let file = file.display();
-    assert_eq!(exit(&place, &format!("plan --strict {file}")).await, Exit::Ok, "there is nothing to be warned of");
+    assert_eq!(exit(&place, &format!("plan --strict {file}")).await, Exit::Ok, "there are no warnings");
     let (vip, address) = ("web".parse().unwrap(), "10.0.0.100".parse().unwrap());
     fake.warnings.lock().unwrap().push(Warning::VipIsAHostsAddress { vip, address, node: "r1".parse().unwrap() });
     for (line, end) in [
@@ -125,7 +125,7 @@ async fn warnings_refuse_where_that_is_asked_for_and_only_there() {
     ] {
         assert_eq!(exit(&place, &format!("{line} {file}")).await, end, "{line}");
     }
-    assert_eq!(fake.rules.lock().unwrap().0, 0, "nothing of that was applied");
+    assert_eq!(fake.rules.lock().unwrap().0, 0, "nothing was applied");
     assert_eq!(exit(&place, &format!("apply {file}")).await, Exit::Ok);
     assert_eq!(fake.rules.lock().unwrap().0, 1);
 }
@@ -136,18 +136,18 @@ fn serve(place: &SocketDir, fake: &Arc<Fake>) {
 }
 
 #[tokio::test]
-async fn counters_are_zeroed_on_the_nodes_that_are_named() {
+async fn ipvs_zero_targets_the_named_nodes() {
     let (place, fake) = (SocketDir::new("zero"), Arc::new(Fake::default()));
     serve(&place, &fake);
     assert_eq!(exit(&place, "ipvs zero --all").await, Exit::Ok);
     assert_eq!(exit(&place, "ipvs zero -t 10.0.0.100:80 --node d1").await, Exit::Ok);
     assert_eq!(exit(&place, "ipvs zero -t 10.0.0.100:nosuch --node d1").await, Exit::Invalid);
     let failed = failure(&place, "ipvs zero -f 8 --node d2").await;
-    assert_eq!((failed.exit, &failed.lines[..]), (Exit::Failed, &["d2 counts on as before: no IPVS".to_owned()][..]));
+    assert_eq!((failed.exit, &failed.lines[..]), (Exit::Failed, &["cannot zero the counters on d2: no IPVS".to_owned()][..]));
 }
 
 #[tokio::test]
-async fn a_token_reaches_the_agent_whichever_way_it_is_given() {
+async fn join_token_is_read_from_argument_or_file() {
     let (place, fake) = (SocketDir::new("token"), Arc::new(Fake::default()));
     serve(&place, &fake);
     let request = TokenRequest { ttl_s: 60, uses: 1, roles: Roles::new([Role::RealServer]).unwrap() };
@@ -165,11 +165,11 @@ async fn a_token_reaches_the_agent_whichever_way_it_is_given() {
         assert_eq!(exit(&place, &format!("join 10.0.0.11 {wrong}")).await, Exit::Invalid, "{wrong}");
     }
     assert_eq!(exit(&place, "join 10.0.0.11 --token-file /nowhere").await, Exit::Invalid);
-    assert_eq!(*fake.joined_with.lock().unwrap(), None, "nobody was asked with a damaged token");
+    assert_eq!(*fake.joined_with.lock().unwrap(), None, "a malformed token is never sent");
 }
 
 #[tokio::test]
-async fn commands_about_who_may_get_in_end_as_documented() {
+async fn security_commands_exit_as_documented() {
     let (place, fake) = (SocketDir::new("security"), Arc::new(Fake::default()));
     serve(&place, &fake);
     assert_eq!(exit(&place, "token create --uses 3 --ttl 2d --roles director,real-server").await, Exit::Ok);
@@ -183,24 +183,24 @@ async fn commands_about_who_may_get_in_end_as_documented() {
     assert_eq!(exit(&place, "node remove r3 --yes --json").await, Exit::Refused);
     assert_eq!(exit(&place, "node list").await, Exit::Ok);
     assert_eq!(exit(&place, "node allow r3 --json").await, Exit::Ok);
-    assert_eq!(exit(&place, "node allow r3").await, Exit::Refused, "it may come back already");
+    assert_eq!(exit(&place, "node allow r3").await, Exit::Refused, "r3 is no longer barred");
     assert_eq!(exit(&place, "keys rotate --json").await, Exit::Ok);
     assert_eq!(exit(&place, "ca rotate --no-wait").await, Exit::Ok);
-    assert_eq!(exit(&place, "ca rotate").await, Exit::Refused, "one is under way");
+    assert_eq!(exit(&place, "ca rotate").await, Exit::Refused, "a rotation is in progress");
     assert_eq!(exit(&place, "init").await, Exit::Refused);
     let (place, fake) = (SocketDir::new("founder"), Arc::new(Fake { outside: true, ..Fake::default() }));
     serve(&place, &fake);
     assert_eq!(exit(&place, "init --json").await, Exit::Ok);
 }
 
-/// What a command fails with.
+/// Runs a command that is expected to fail.
 async fn failure(place: &SocketDir, line: &str) -> CommandFailure {
     let words = ["lvs-agent", "--socket"].map(str::to_owned).into_iter().chain([place.socket().display().to_string()]);
     let args = Args::try_parse_from(words.chain(line.split(' ').map(str::to_owned))).unwrap();
     dispatch(&args).await.unwrap_err()
 }
 
-/// Every command there is, as it may be typed; a new one belongs here.
+/// Sample command lines for every command. Add new commands here.
 fn every_command(file: &str, output: &str) -> Vec<String> {
     let lines = "init;join 10.0.0.11;leave;leave --force;leave --yes --json;withdraw;withdraw --json;restart;restart --force --json;status;status --json;plan FILE;plan --exit-code --json FILE;\
                  apply FILE;apply --json FILE;apply --prune FILE;export;export --output OUTPUT;node list;node list --json;\
@@ -213,7 +213,7 @@ fn every_command(file: &str, output: &str) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn outside_of_a_cluster_every_command_that_is_about_one_says_the_same() {
+async fn commands_outside_a_cluster_fail_alike() {
     let (place, fake) = (SocketDir::new("outside"), Arc::new(Fake { outside: true, ..Fake::default() }));
     serve(&place, &fake);
     let file = place.socket().with_file_name("web.toml");
@@ -230,9 +230,9 @@ async fn outside_of_a_cluster_every_command_that_is_about_one_says_the_same() {
         let inner: Vec<String> =
             command.get_subcommands().map(|inner| format!("{} {}", command.get_name(), inner.get_name())).collect();
         let names = if inner.is_empty() { vec![command.get_name().to_owned()] } else { inner };
-        names.iter().for_each(|name| assert!(has_line(name), "{name} is not tried"));
+        names.iter().for_each(|name| assert!(has_line(name), "{name} is not tested"));
     }
-    // What a node can be told or asked before it is in a cluster.
+    // Skip the commands that work outside a cluster.
     for line in lines
         .iter()
         .filter(|line| !["init", "join", "withdraw", "restart", "status", "version"].contains(&line.split(' ').next().unwrap()))
@@ -241,13 +241,13 @@ async fn outside_of_a_cluster_every_command_that_is_about_one_says_the_same() {
         let said = ["not in a cluster: run `lvs-agent init`, or `lvs-agent join SEED --token TOKEN`"];
         assert_eq!((failed.exit, &failed.lines[..]), (Exit::Refused, &said.map(str::to_owned)[..]), "{line}");
     }
-    assert!(!output.exists(), "no file is left of what was not made");
-    assert_eq!(exit(&place, "status").await, Exit::Ok, "that is how one sees it");
+    assert!(!output.exists(), "a failed command leaves no file");
+    assert_eq!(exit(&place, "status").await, Exit::Ok, "status works outside a cluster");
     assert_eq!(exit(&place, "withdraw").await, Exit::Ok, "there is nothing to withdraw");
 }
 
 #[tokio::test]
-async fn an_empty_file_deletes_nothing_unless_that_is_said() {
+async fn empty_file_needs_prune() {
     let (place, fake) = (SocketDir::new("empty"), Arc::new(Fake::default()));
     serve(&place, &fake);
     let file = |name: &str, text: &str| {
@@ -257,7 +257,7 @@ async fn an_empty_file_deletes_nothing_unless_that_is_said() {
     };
     let (empty, good) = (file("empty.toml", "# nothing\n"), file("good.toml", WEB));
     for rules in 0..2 {
-        // Without rules and with some: the file is wrong either way.
+        // The file is refused whether or not the cluster has a configuration.
         for line in
             ["plan", "plan --json", "plan --exit-code", "plan --offline", "apply", "apply --json", "apply --if-revision 0"]
         {
@@ -272,19 +272,19 @@ async fn an_empty_file_deletes_nothing_unless_that_is_said() {
     assert_eq!(exit(&place, &format!("plan --prune --exit-code {empty}")).await, Exit::Changes);
     assert_eq!(exit(&place, &format!("plan --prune --offline {empty}")).await, Exit::Ok);
     assert_eq!(exit(&place, &format!("apply --prune {empty}")).await, Exit::Ok);
-    assert!(fake.rules.lock().unwrap().1.vips.is_empty(), "all went");
+    assert!(fake.rules.lock().unwrap().1.vips.is_empty(), "everything was deleted");
     let exported = file("exported.toml", "");
     assert_eq!(exit(&place, &format!("export --output {exported}")).await, Exit::Ok);
-    assert!(std::fs::read_to_string(&exported).unwrap().contains("--prune"), "an export of nothing says how it is applied");
+    assert!(std::fs::read_to_string(&exported).unwrap().contains("--prune"), "an empty export mentions --prune");
 }
 
 #[tokio::test]
-async fn the_only_node_leaves_when_that_is_said() {
+async fn only_node_needs_yes_to_leave() {
     let (place, fake) = (SocketDir::new("only"), Arc::new(Fake::default()));
     fake.status.lock().unwrap().nodes.truncate(1);
     serve(&place, &fake);
     for line in ["leave", "leave --json"] {
-        // `cargo test` in a terminal would be asked.
+        // `cargo test` in a terminal would prompt.
         if io::stdin().is_terminal() {
             break;
         }
@@ -292,23 +292,23 @@ async fn the_only_node_leaves_when_that_is_said() {
         assert_eq!(failed.exit, Exit::Invalid);
         let said = failed.lines.join(" ");
         assert!(
-            said.contains("this is the only node; say --yes if ") && said.contains("there is no terminal to ask on"),
+            said.contains("this is the only node; pass --yes to ") && said.contains("no terminal to prompt on"),
             "{said}"
         );
     }
     assert_eq!(exit(&place, "leave --yes").await, Exit::Ok);
-    assert_eq!(exit(&place, "leave --force").await, Exit::Ok, "nobody is asked");
+    assert_eq!(exit(&place, "leave --force").await, Exit::Ok, "no prompt is needed");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_rotation_that_takes_too_long_goes_on_without_its_watcher() {
+async fn rotation_timeout_exits_with_no_quorum() {
     let (place, fake) = (SocketDir::new("rotation"), Arc::new(Fake::default()));
     serve(&place, &fake);
     assert_eq!(exit(&place, "ca rotate --timeout 30").await, Exit::NoQuorum);
 }
 
 #[tokio::test]
-async fn an_identity_is_all_that_a_remote_administrator_needs() {
+async fn identity_file_is_enough_for_remote_use() {
     let (place, fake) = (SocketDir::new("remote"), Arc::new(Fake::default()));
     serve(&place, &fake);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -323,7 +323,7 @@ async fn an_identity_is_all_that_a_remote_administrator_needs() {
     assert_eq!(exit(&place, &remote("status")).await, Exit::Ok);
     assert_eq!(exit(&place, &remote(&format!("identity create eve --read-only --json --output {eve}"))).await, Exit::Ok);
     assert_eq!(exit(&place, &remote("token create")).await, Exit::Ok);
-    assert_eq!(exit(&place, &remote("leave")).await, Exit::Invalid, "that is the node's own business");
+    assert_eq!(exit(&place, &remote("leave")).await, Exit::Invalid, "leave is local only");
     assert_eq!(exit(&place, &remote("withdraw")).await, Exit::Invalid);
     assert_eq!(exit(&place, &format!("--server {server} status")).await, Exit::Invalid, "no certificate");
     assert_eq!(exit(&place, &format!("--server {server} --cert {ann} --ca {ann}.none status")).await, Exit::Invalid);
@@ -340,7 +340,7 @@ async fn an_identity_is_all_that_a_remote_administrator_needs() {
 }
 
 #[tokio::test]
-async fn an_identity_that_is_not_made_leaves_no_file() {
+async fn failed_identity_create_leaves_no_file() {
     let place = SocketDir::new("unmade");
     let file = place.socket().parent().unwrap().with_file_name("nobody.pem");
     std::fs::create_dir_all(file.parent().unwrap()).unwrap();

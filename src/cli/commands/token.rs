@@ -1,4 +1,4 @@
-//! `lvs-agent token`
+//! `lvs-agent token`: manages join tokens.
 
 use super::{palette, print_json, print_table};
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
 };
 use std::net::SocketAddr;
 
-/// How many members the printed line names: one that answers is enough.
+/// Number of seeds in the printed `join` command. One responding seed is enough.
 const SEEDS: usize = 3;
 
 pub(super) async fn run(client: &Client, command: &TokenCommand) -> Result<Exit, CommandFailure> {
@@ -23,7 +23,7 @@ pub(super) async fn run(client: &Client, command: &TokenCommand) -> Result<Exit,
             if args.json {
                 print_json(&tokens)?;
             } else {
-                print_table(&render::tokens(&tokens, palette()), "no join token is worth anything now")?;
+                print_table(&render::tokens(&tokens, palette()), "no valid join tokens")?;
             }
         }
         TokenCommand::Revoke(args) => {
@@ -31,7 +31,7 @@ pub(super) async fn run(client: &Client, command: &TokenCommand) -> Result<Exit,
             if args.json {
                 print_json(&serde_json::json!({ "revoked": args.id }))?;
             } else {
-                terminal::print(&format!("token {} is revoked: nobody can join with it any more\n", args.id))?;
+                terminal::print(&format!("revoked token {}\n", args.id))?;
             }
         }
     }
@@ -44,12 +44,12 @@ async fn create(client: &Client, args: &TokenCreateArgs) -> Result<(), CommandFa
     if *json {
         return print_json(&made);
     }
-    // The token is made, and must be shown even if the agent cannot give the members now.
+    // The token exists now, so print it even if the member list is unavailable.
     let seeds = client.status().await.map(|status| seeds(&status)).unwrap_or_default();
     terminal::print(&render::token(&made, &seeds))
 }
 
-/// The seeds to print: the node that answers first, then other directors, then others.
+/// Picks the seeds to print: the responding node, then other directors, then other nodes.
 fn seeds(status: &Status) -> Vec<SocketAddr> {
     let mut heard: Vec<_> = status.nodes.iter().filter(|node| node.reachable).collect();
     heard.sort_by_key(|node| (node.name != status.this, !node.roles.has(Role::Director)));
@@ -62,7 +62,7 @@ mod tests {
     use crate::api::status::sample;
 
     #[test]
-    fn new_nodes_ask_the_node_that_made_the_token_then_directors() {
+    fn seeds_start_with_this_node_then_directors() {
         let mut status = sample::status();
         status.this = "r1".parse().unwrap();
         let named: Vec<String> = seeds(&status).iter().map(ToString::to_string).collect();

@@ -1,4 +1,4 @@
-//! `lvs-agent upgrade`
+//! `lvs-agent upgrade`: shows or raises the compatibility level.
 
 use super::{palette, print_json};
 use crate::{
@@ -16,10 +16,10 @@ pub(super) async fn run(client: &Client, command: &UpgradeCommand) -> Result<Exi
             answer if args.json => print_json(&answer)?,
             FinishAnswer { level, changed: true } => {
                 terminal::print(&format!(
-                    "the upgrade is finished: the cluster is at level {level}, and older versions cannot run in it\n"
+                    "upgrade finished: the cluster is at level {level}, and older versions can no longer run in it\n"
                 ))?;
             }
-            FinishAnswer { level, changed: false } => terminal::print(&format!("the cluster is at level {level} already\n"))?,
+            FinishAnswer { level, changed: false } => terminal::print(&format!("the cluster is already at level {level}\n"))?,
         },
     }
     Ok(Exit::Ok)

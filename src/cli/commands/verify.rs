@@ -1,4 +1,4 @@
-//! `lvs-agent verify`
+//! `lvs-agent verify`: checks the network setup of the nodes.
 
 use super::{palette, print_json};
 use crate::{

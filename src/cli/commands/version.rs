@@ -1,4 +1,4 @@
-//! `lvs-agent version`
+//! `lvs-agent version`: shows the versions of this binary and of the agent.
 
 use super::print_json;
 use crate::{
@@ -6,7 +6,7 @@ use crate::{
     cli::{CommandFailure, Exit, args::VersionArgs, terminal},
 };
 
-/// Does not fail without an agent, nor where it cannot be known which agent to ask: the version of this program is known without one.
+/// Succeeds even without an agent, since this binary's version is always known.
 pub(super) async fn run(client: Result<Client, CommandFailure>, args: &VersionArgs) -> Result<Exit, CommandFailure> {
     let this = Version::this();
     let agent = match client {
@@ -40,7 +40,7 @@ fn commit(version: &Version) -> String {
     version.commit.as_ref().map(|commit| format!(" (commit {commit})")).unwrap_or_default()
 }
 
-/// Which of an agent's formats are not this program's.
+/// Describes how the agent's formats differ from this binary's.
 fn apart(agent: Option<&Formats>) -> String {
     match agent.map(Formats::unsupported) {
         Some(apart) if !apart.is_empty() => format!(", which differs in {}", apart.join(", ")),
@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_agent_that_tells_no_formats_is_understood_and_differences_are_named() {
+    fn format_differences_are_listed() {
         let former: Version = serde_json::from_str("{\"version\":\"0.0.9\"}").unwrap();
         assert_eq!((former.version.as_str(), former.formats), ("0.0.9", None));
         assert_eq!(apart(None), "");

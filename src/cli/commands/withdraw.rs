@@ -1,4 +1,5 @@
-//! `lvs-agent withdraw`: by the agent where one runs, else by itself, from the records in the data directory.
+//! `lvs-agent withdraw`: goes through the agent if it is running, or else cleans up from the
+//! records in the data directory.
 
 use super::print_json;
 use crate::{
@@ -15,17 +16,16 @@ use crate::{
 use std::{path::Path, time::Duration};
 use tokio::time::{Instant, sleep};
 
-/// A guard may be there without a worker for so long: it starts one after a pause of 5 s at the most.
+/// Time to wait for a worker while the guard is running. The guard restarts it within 5 s.
 const WORKER_COMES: Duration = Duration::from_secs(15);
-/// How often the agent is asked meanwhile.
 const POLL: Duration = Duration::from_millis(250);
 
-/// HTTP status of an agent that knows no such request.
+/// HTTP status from an agent too old to have the route.
 const UNKNOWN: u16 = 404;
 
 pub(super) async fn run(client: &Client, data_dir: &Path, args: &WithdrawArgs) -> Result<Exit, CommandFailure> {
     let mut progress = Progress::begin();
-    progress.step("taking this node out of service and putting back what the agent changed here");
+    progress.step("taking this node out of service and reverting the agent's changes");
     let deadline = Instant::now() + WORKER_COMES;
     let (agent, changes) = loop {
         match client.withdraw().await {
@@ -37,7 +37,7 @@ pub(super) async fn run(client: &Client, data_dir: &Path, args: &WithdrawArgs) -
         match without_agent(data_dir).await? {
             Here::Done(changes) => break (None, changes),
             Here::GuardRuns(guard) if Instant::now() >= deadline => return Err(no_worker(&guard)),
-            Here::GuardRuns(_) => progress.step("a guard runs here, waiting for its worker"),
+            Here::GuardRuns(_) => progress.step("the guard is running; waiting for its worker"),
         }
         sleep(POLL).await;
     };
@@ -58,24 +58,24 @@ pub(super) async fn run(client: &Client, data_dir: &Path, args: &WithdrawArgs) -
 fn said(agent: Option<&WithdrawAnswer>, changes: usize) -> String {
     match (agent, changes) {
         (Some(WithdrawAnswer { node, withdrawn: true, .. }), _) => format!(
-            "{node} is withdrawn, and its kernel is as it was before: it stays a member; `systemctl restart lvs-agent` (or a reboot) puts it back in service"
+            "{node} is withdrawn and its kernel settings are restored. It is still a member; `systemctl restart lvs-agent` or a reboot returns it to service"
         ),
-        (Some(_), 0) => "nothing to withdraw: this node is in no cluster".to_owned(),
-        (Some(_), _) => "this node is in no cluster; what the agent had left in its kernel is put back".to_owned(),
-        (None, 0) => "nothing to withdraw: no agent runs here, and nothing of one is left in the kernel".to_owned(),
-        (None, _) => "no agent runs here; what it had left in the kernel is put back".to_owned(),
+        (Some(_), 0) => "nothing to withdraw: this node is not in a cluster".to_owned(),
+        (Some(_), _) => "this node is not in a cluster; reverted leftover kernel changes".to_owned(),
+        (None, 0) => "nothing to withdraw: the agent is not running and left no kernel changes".to_owned(),
+        (None, _) => "the agent is not running; reverted its leftover kernel changes".to_owned(),
     }
 }
 
-/// What became of it without an agent.
+/// The result of cleaning up without an agent.
 enum Here {
-    /// So many changes were made.
+    /// The number of changes reverted.
     Done(usize),
-    /// A guard has the data directory.
+    /// A guard holds the data directory's lock.
     GuardRuns(LockError),
 }
 
-/// As the agent would, with its lock, so that none starts meanwhile.
+/// Reverts the agent's changes while holding its lock, so that no agent starts meanwhile.
 async fn without_agent(data_dir: &Path) -> Result<Here, CommandFailure> {
     let failed = |error: &dyn std::error::Error| CommandFailure::new(Exit::Failed, with_sources(error));
     if !data_dir.is_dir() {
@@ -94,13 +94,13 @@ async fn without_agent(data_dir: &Path) -> Result<Here, CommandFailure> {
 fn no_worker(guard: &LockError) -> CommandFailure {
     let seconds = WORKER_COMES.as_secs();
     let line = format!(
-        "a guard runs here and its worker does not answer within {seconds} s: `systemctl stop lvs-agent`, then run `lvs-agent withdraw` again ({guard})"
+        "the guard is running, but its worker did not respond within {seconds} s: run `systemctl stop lvs-agent`, then `lvs-agent withdraw` again ({guard})"
     );
     CommandFailure::new(Exit::NotReachable, line)
 }
 
 fn older() -> CommandFailure {
-    let line = "the agent that runs is of an older version and cannot be withdrawn: `systemctl stop lvs-agent`, then run `lvs-agent withdraw` again";
+    let line = "the running agent is too old to withdraw: run `systemctl stop lvs-agent`, then `lvs-agent withdraw` again";
     CommandFailure::new(Exit::Failed, line)
 }
 
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn where_no_agent_has_ever_run_there_is_nothing_to_do_and_nothing_is_made() {
+    async fn missing_data_dir_is_not_created() {
         let dir = dir("never").join("data");
         assert!(matches!(without_agent(&dir).await, Ok(Here::Done(0))));
         assert!(!dir.exists());
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_guard_that_runs_is_not_raced() {
+    async fn running_guard_blocks_local_cleanup() {
         let dir = dir("raced");
         let _guard = DataDirLock::take(&dir).unwrap();
         let Ok(Here::GuardRuns(guard)) = without_agent(&dir).await else { panic!("raced") };
@@ -133,12 +133,12 @@ mod tests {
     }
 
     #[test]
-    fn what_there_was_to_do_is_said() {
+    fn summary_describes_each_outcome() {
         let agent = |withdrawn| WithdrawAnswer { node: "r1".parse().unwrap(), withdrawn, changes: 0, warnings: Vec::new() };
         assert!(said(Some(&agent(true)), 4).starts_with("r1 is withdrawn"));
         for nothing in [said(Some(&agent(false)), 0), said(None, 0)] {
             assert!(nothing.starts_with("nothing to withdraw"), "{nothing}");
         }
-        assert!(said(None, 3).starts_with("no agent runs here; what"));
+        assert!(said(None, 3).starts_with("the agent is not running; reverted"));
     }
 }

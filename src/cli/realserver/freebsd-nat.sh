@@ -1,17 +1,17 @@
 #!/bin/sh
-# Makes this machine (FreeBSD) a real server behind an LVS director, without an agent: @SUMMARY@
+# Sets up a FreeBSD real server for LVS, without an agent: @SUMMARY@
 #
-#   lvs-real start     puts everything in place; again and again is no harm
-#   lvs-real stop      puts back what was there before
-#   lvs-real status    exit status 0: all is in place
+#   lvs-real start     applies the settings; safe to repeat
+#   lvs-real stop      restores the previous settings
+#   lvs-real status    exits with 0 if all settings are applied
 #
-# Run `start` at boot, as root, for example from /etc/rc.local. Then see that it is right:
-#   netstat -rn                            lists the director's address as the default route of its family
-#   lvs-agent status                       on a director: the server is in
+# Run `start` as root at boot, for example from /etc/rc.local. To verify the result:
+#   netstat -rn                            shows a default route through the director
+#   lvs-agent status                       on a director: shows the server as in
 set -u
 
-GATEWAY='@GATEWAY@'    # the director's address on this network, which moves with the VIP
-KEPT=/var/run/lvs-real # the former one; a reboot forgets it, and the change with it
+GATEWAY='@GATEWAY@'    # the directors' floating address on this network
+KEPT=/var/run/lvs-real # the previous gateway; a reboot clears both it and the change
 
 case $GATEWAY in *:*) family=-inet6 ;; *) family=-inet ;; esac
 
@@ -29,7 +29,7 @@ start() {
 
 stop() {
   [ -e "$KEPT$family" ] || return 0
-  # Where somebody has changed it since, it stays.
+  # Keep a route that was changed since `start`.
   [ "$(gateway)" != "$GATEWAY" ] || lead_to "$(cat "$KEPT$family")" || return
   rm "$KEPT$family"
 }

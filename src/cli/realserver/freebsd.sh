@@ -1,14 +1,14 @@
 #!/bin/sh
-# Makes this machine (FreeBSD) a real server behind an LVS director, without an agent: @SUMMARY@
+# Sets up a FreeBSD real server for LVS, without an agent: @SUMMARY@
 #
-#   lvs-real start     puts everything in place; again and again is no harm
-#   lvs-real stop      takes it away
-#   lvs-real status    exit status 0: all is in place
+#   lvs-real start     adds the VIPs; safe to repeat
+#   lvs-real stop      removes them
+#   lvs-real status    exits with 0 if all VIPs are configured
 #
-# Run `start` at boot, as root, for example from /etc/rc.local. Then see that it is right:
-#   ifconfig lo0                           lists the VIP with netmask 0xffffffff
-#   ping @FIRST@     from another machine while no director has the VIP: nothing answers
-#   lvs-agent status                       on a director: the server is in
+# Run `start` as root at boot, for example from /etc/rc.local. To verify the result:
+#   ifconfig lo0                           shows the VIP with netmask 0xffffffff
+#   ping @FIRST@     from another machine, while no director has the VIP: gets no reply
+#   lvs-agent status                       on a director: shows the server as in
 set -u
 
 VIPS='@VIPS@'
@@ -18,7 +18,7 @@ has_vip() { ifconfig lo0 | grep -qE "inet6? $1 "; }
 start() {
   for vip in $VIPS; do
     has_vip "$vip" && continue
-    # FreeBSD answers ARP on an interface for that interface's own addresses alone, so nobody hears of one on lo0.
+    # FreeBSD answers ARP only for the receiving interface's addresses, so lo0 stays hidden.
     case $vip in
     *:*) ifconfig lo0 inet6 "$vip" prefixlen 128 alias || return ;;
     *) ifconfig lo0 alias "$vip" netmask 255.255.255.255 -arp || return ;;

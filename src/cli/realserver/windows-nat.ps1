@@ -1,16 +1,19 @@
-# Makes this machine (Windows Server 2012 R2 or later) a real server behind an LVS director, without an agent: @SUMMARY@
+# Sets up a real server for LVS (Windows Server 2012 R2 or later), without an agent: @SUMMARY@
 #
-#   .\lvs-real.ps1 start     puts everything in place; again and again is no harm
-#   .\lvs-real.ps1 stop      puts back what was there before
-#   .\lvs-real.ps1 status    exit status 0: all is in place
+#   .\lvs-real.ps1 start     applies the settings; safe to repeat
+#   .\lvs-real.ps1 stop      restores the previous settings
+#   .\lvs-real.ps1 status    exits with 0 if all settings are applied
 #
-# Run it as an administrator. Routes outlast a reboot. DHCP brings former ones back, so give this machine a fixed address. Then see that it is right:
-#   Get-NetRoute                           lists the director's address as the only default route of its family
-#   lvs-agent status                       on a director: the server is in
+# Run it as an administrator. Routes persist across reboots. Use a static address, since DHCP
+# restores the old routes.
+#
+# To verify the result:
+#   Get-NetRoute                           shows the director as the only default gateway
+#   lvs-agent status                       on a director: shows the server as in
 param([Parameter(Mandatory = $true)][ValidateSet('start', 'stop', 'status')][string]$Action)
 $ErrorActionPreference = 'Stop'
 
-$Gateway = '@GATEWAY@'  # the director's address on this network, which moves with the VIP
+$Gateway = '@GATEWAY@'  # the directors' floating address on this network
 $Kept = Join-Path $env:ProgramData 'lvs-real-routes.json'
 
 $everywhere = if ($Gateway.Contains(':')) { '::/0' } else { '0.0.0.0/0' }
@@ -35,7 +38,7 @@ switch ($Action) {
     'stop' {
         if (-not (Test-Path $Kept)) { exit 0 }
         if ($isThere) { Remove-NetRoute -DestinationPrefix $everywhere -NextHop $Gateway -Confirm:$false }
-        # Where somebody has made another default route since, that one stays.
+        # Keep a default route that was added since `start`.
         if ($others.Count -eq 0) {
             foreach ($former in (Get-Content $Kept -Raw | ConvertFrom-Json)) {
                 New-NetRoute -DestinationPrefix $everywhere -InterfaceIndex $former.index -NextHop $former.via -RouteMetric $former.metric | Out-Null

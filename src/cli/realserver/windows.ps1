@@ -1,14 +1,17 @@
-# Makes this machine (Windows Server 2012 R2 or later) a real server behind an LVS director, without an agent: @SUMMARY@
+# Sets up a real server for LVS (Windows Server 2012 R2 or later), without an agent: @SUMMARY@
 #
-#   .\lvs-real.ps1 start     puts everything in place; again and again is no harm
-#   .\lvs-real.ps1 stop      puts back what was there before
-#   .\lvs-real.ps1 status    exit status 0: all is in place
+#   .\lvs-real.ps1 start     applies the settings; safe to repeat
+#   .\lvs-real.ps1 stop      restores the previous settings
+#   .\lvs-real.ps1 status    exits with 0 if all settings are applied
 #
-# It needs a loopback adapter: `hdwwiz`, "Install the hardware that I manually select", Network adapters, Microsoft, "Microsoft KM-TEST Loopback
-# Adapter". Run it as an administrator. Addresses outlast a reboot. Then see that it is right:
-#   Get-NetIPAddress                       lists the VIP with PrefixLength 32, one of IPv6 with 128
-#   ping @FIRST@     from another machine while no director has the VIP: nothing answers
-#   lvs-agent status                       on a director: the server is in
+# It needs a loopback adapter: run `hdwwiz` and choose "Install the hardware that I manually
+# select", Network adapters, Microsoft, "Microsoft KM-TEST Loopback Adapter". Run the script as an
+# administrator. Addresses persist across reboots.
+#
+# To verify the result:
+#   Get-NetIPAddress                       shows the VIP with PrefixLength 32 (IPv6: 128)
+#   ping @FIRST@     from another machine, while no director has the VIP: gets no reply
+#   lvs-agent status                       on a director: shows the server as in
 param([Parameter(Mandatory = $true)][ValidateSet('start', 'stop', 'status')][string]$Action)
 $ErrorActionPreference = 'Stop'
 
@@ -17,10 +20,10 @@ $Kept = Join-Path $env:ProgramData 'lvs-real.json'
 
 $loopback = Get-NetAdapter -IncludeHidden | Where-Object { $_.InterfaceDescription -like '*Loopback Adapter*' } | Select-Object -First 1
 if (-not $loopback) { Write-Error 'There is no loopback adapter: see the beginning of this script.' }
-# Packets of directors may come by every adapter that is connected, with a gateway or without.
+# Packets from directors may arrive on any connected adapter, with or without a gateway.
 $outside = @(Get-NetAdapter | Where-Object { $_.Status -eq 'Up' -and $_.ifIndex -ne $loopback.ifIndex } | ForEach-Object { $_.ifIndex })
 $families = @($Vips | ForEach-Object { if ($_.Contains(':')) { 'IPv6' } else { 'IPv4' } } | Select-Object -Unique)
-# What each adapter is for the families of the VIPs; one may have a family switched off.
+# Each adapter's IP interfaces for the VIPs' address families. A family may be disabled.
 $all = @(@($loopback.ifIndex) + $outside | ForEach-Object {
         $index = $_
         $families | ForEach-Object { Get-NetIPInterface -InterfaceIndex $index -AddressFamily $_ -ErrorAction SilentlyContinue }
@@ -30,18 +33,19 @@ function Get-Prefix([string]$vip) { if ($vip.Contains(':')) { 128 } else { 32 } 
 function Test-Vip([string]$vip) {
     [bool](Get-NetIPAddress -IPAddress $vip -InterfaceIndex $loopback.ifIndex -ErrorAction SilentlyContinue)
 }
-# A packet for an address of another adapter is taken, and answered from that address (the weak host model, RFC 1122 section 3.3.4.2).
+# The weak host model (RFC 1122 section 3.3.4.2) lets an adapter receive and send packets for
+# another adapter's address.
 function Test-Weak($interface) {
     "$($interface.WeakHostReceive)" -eq 'Enabled' -and "$($interface.WeakHostSend)" -eq 'Enabled'
 }
-# What was there before, of each adapter and family.
+# The saved settings of each adapter and family.
 function Get-Former {
     if (Test-Path $Kept) { foreach ($former in (Get-Content $Kept -Raw | ConvertFrom-Json)) { $former } }
 }
 
 switch ($Action) {
     'start' {
-        # What is kept already stays: by now the settings are ours. An adapter that is new is added.
+        # Keep existing saved settings, since the current ones are ours. Add any new adapters.
         $former = @(Get-Former)
         $known = @($former | ForEach-Object { "$($_.index) $($_.family)" })
         $former += @($all | Where-Object { $known -notcontains "$($_.InterfaceIndex) $($_.AddressFamily)" } | ForEach-Object {
@@ -52,7 +56,7 @@ switch ($Action) {
                 }
             })
         ConvertTo-Json $former | Set-Content $Kept
-        # The loopback adapter must neither be a way out nor register the VIP as this machine's name.
+        # The loopback adapter must not carry outgoing routes or register the VIP in DNS.
         foreach ($family in $families) {
             Set-NetIPInterface -InterfaceIndex $loopback.ifIndex -AddressFamily $family -InterfaceMetric 254
         }
@@ -76,7 +80,7 @@ switch ($Action) {
                 if ($former.automatic -eq 'Enabled') { $settings.AutomaticMetric = 'Enabled' } else { $settings.InterfaceMetric = $former.metric }
                 if ($former.registers) { Set-DnsClient -InterfaceIndex $former.index -RegisterThisConnectionsAddress $true }
             }
-            # An adapter may be gone by now.
+            # The adapter may have been removed.
             Set-NetIPInterface -InterfaceIndex $former.index -AddressFamily $former.family @settings -ErrorAction SilentlyContinue
         }
         if (Test-Path $Kept) { Remove-Item $Kept }

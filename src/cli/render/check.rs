@@ -1,4 +1,4 @@
-//! What single probes have found, for people.
+//! Renders the results of `check`.
 
 use super::{
     WIDTH,
@@ -11,21 +11,18 @@ use crate::{
 };
 use std::net::SocketAddr;
 
-/// A longer reason stands in lines of its own.
+/// A longer reason is printed below its row.
 const REASON: usize = 32;
 
-/// One probe.
+/// The result of one probe.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(in crate::cli) struct Probed {
-    /// Who was asked.
     pub(in crate::cli) target: Target,
-    /// Where.
     pub(in crate::cli) address: SocketAddr,
-    /// What came of it.
     pub(in crate::cli) result: ProbeResult,
 }
 
-/// How a probe ended, as `check` says it.
+/// Returns the name of an outcome, as used in text and JSON output.
 pub(in crate::cli) const fn outcome(grade: Grade) -> &'static str {
     match grade {
         Grade::Passed => "passed",
@@ -35,7 +32,7 @@ pub(in crate::cli) const fn outcome(grade: Grade) -> &'static str {
     }
 }
 
-/// Each server with its result.
+/// Renders a table of results.
 pub(in crate::cli) fn probed(probes: &[Probed], palette: Palette) -> String {
     let rows = probes.iter().map(row).collect();
     let lines = Grid { headers: vec!["SERVER", "ADDRESS", "RESULT", "TIME", "REASON"], rows }.lines(0, WIDTH, palette);
@@ -66,7 +63,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn a_short_reason_stands_beside_its_server_and_a_long_one_below() {
+    fn long_reason_is_printed_below_its_row() {
         let probe = |server: &str, grade, what: &str| Probed {
             target: Target { service: "http".parse().unwrap(), server: server.parse().unwrap() },
             address: "10.0.0.21:80".parse().unwrap(),

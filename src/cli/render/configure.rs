@@ -1,4 +1,4 @@
-//! What `configure` has done, as text.
+//! Renders the result of `configure`.
 
 use super::text::clean;
 use crate::{
@@ -12,102 +12,95 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// How the service stands.
+/// What `configure` did with the systemd service.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(in crate::cli) enum ServiceOutcome {
-    /// It was not running and is now.
     Started,
-    /// It ran, and runs now with the new file.
+    /// Restarted to pick up the new file.
     Restarted,
-    /// It runs with the file as it was.
+    /// Already running with an unchanged file.
     Running,
     /// The unit is not installed.
     NotInstalled,
-    /// systemd is not this machine's init.
+    /// systemd is not the init system.
     NoSystemd,
-    /// The unit's agent reads another file.
+    /// The unit reads a different configuration file.
     OtherFile,
-    /// Nobody wanted it.
+    /// Skipped because of `--no-service` or `--dry-run`.
     LeftAlone,
 }
 
-/// What was taken from where, and what was done with it.
+/// The result of `configure`, which is also its JSON output.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub(in crate::cli) struct Configured {
-    /// The file.
+    /// The path of agent.toml.
     pub(in crate::cli) config: PathBuf,
-    /// The node's name.
     pub(in crate::cli) node: NodeName,
-    /// Its roles.
     pub(in crate::cli) roles: Roles,
-    /// Its address.
     pub(in crate::cli) address: SocketAddr,
-    /// The interface that has the address; none: no interface has it now.
+    /// The interface that currently has the address, if any.
     pub(in crate::cli) interface: Option<String>,
-    /// Where the address was taken from.
+    /// How the address was chosen.
     pub(in crate::cli) taken_from: TakenFrom,
-    /// The file was written; else it said all of that already, or nothing was to be changed.
+    /// False if the file was up to date, or for a dry run.
     pub(in crate::cli) written: bool,
-    /// Where the former file is kept.
+    /// The backup of the previous file.
     pub(in crate::cli) backup: Option<PathBuf>,
-    /// How the service stands.
     pub(in crate::cli) service: ServiceOutcome,
-    /// The cluster that the node is in already.
+    /// The cluster that the node already belongs to.
     pub(in crate::cli) member_of: Option<String>,
-    /// What a person should know.
     pub(in crate::cli) warnings: Vec<String>,
 }
 
-/// What was taken, and from where.
+/// Renders the chosen node name, roles and address.
 pub(in crate::cli) fn configuration_taken(done: &Configured) -> String {
     let from = match (done.taken_from, &done.interface) {
-        (TakenFrom::DefaultRoute, Some(interface)) => format!("of the default route on {interface}"),
-        (TakenFrom::Interface, Some(interface)) => format!("the first one of {interface}"),
-        (TakenFrom::OnlyAddress, Some(interface)) => format!("the only one of this machine, on {interface}"),
+        (TakenFrom::DefaultRoute, Some(interface)) => format!("from the default route on {interface}"),
+        (TakenFrom::Interface, Some(interface)) => format!("the first address of {interface}"),
+        (TakenFrom::OnlyAddress, Some(interface)) => format!("this machine's only address, on {interface}"),
         (_, Some(interface)) => format!("as given, on {interface}"),
-        (_, None) => "as given, on no interface now".to_owned(),
+        (_, None) => "as given, not yet on any interface".to_owned(),
     };
     format!("node {}: {}\naddress {}, {}\n", done.node, done.roles, short(done.address), clean(&from))
 }
 
-/// The whole result.
 pub(in crate::cli) fn configured(done: &Configured) -> String {
     let path = done.config.display();
     let file = match (&done.backup, done.written) {
-        (Some(backup), true) => format!("wrote {path}; the former one is {}\n", backup.display()),
+        (Some(backup), true) => format!("wrote {path}; the previous file is {}\n", backup.display()),
         (_, true) => format!("wrote {path}\n"),
-        (_, false) => format!("{path} says all of that already\n"),
+        (_, false) => format!("{path} already has these settings\n"),
     };
     let is_default = done.config == Path::new(DEFAULT_FILE);
     let run = if is_default { "lvs-agent run".to_owned() } else { format!("lvs-agent --config {path} run") };
-    let start = if is_default { "`systemctl enable lvs-agent && systemctl restart lvs-agent`" } else { "it reads another file" };
+    let start = if is_default { "`systemctl enable lvs-agent && systemctl restart lvs-agent`" } else { "it reads a different file" };
     let (service, runs) = match done.service {
-        ServiceOutcome::Started => ("the service lvs-agent is enabled and was started\n".to_owned(), true),
-        ServiceOutcome::Restarted => ("the service lvs-agent is enabled and was restarted\n".to_owned(), true),
-        ServiceOutcome::Running => ("the service lvs-agent is enabled and runs\n".to_owned(), true),
+        ServiceOutcome::Started => ("lvs-agent.service is enabled and was started\n".to_owned(), true),
+        ServiceOutcome::Restarted => ("lvs-agent.service is enabled and was restarted\n".to_owned(), true),
+        ServiceOutcome::Running => ("lvs-agent.service is enabled and running\n".to_owned(), true),
         ServiceOutcome::NotInstalled => {
-            (format!("the unit lvs-agent.service is not installed: run `{run}` under your own, or install the package\n"), false)
+            (format!("lvs-agent.service is not installed: install the package, or run `{run}` from your own unit\n"), false)
         }
-        ServiceOutcome::NoSystemd => (format!("systemd does not run here: have your service manager run `{run}`\n"), false),
-        ServiceOutcome::OtherFile => (format!("the service lvs-agent reads another file: run `{run}`\n"), false),
-        ServiceOutcome::LeftAlone => (format!("the service lvs-agent was left alone: {start}\n"), false),
+        ServiceOutcome::NoSystemd => (format!("systemd is not running: have your service manager run `{run}`\n"), false),
+        ServiceOutcome::OtherFile => (format!("lvs-agent.service reads a different file: run `{run}`\n"), false),
+        ServiceOutcome::LeftAlone => (format!("lvs-agent.service was not touched: {start}\n"), false),
     };
     format!("{}{file}{service}{}", configuration_taken(done), next(done, runs))
 }
 
-/// What to run next on a node that is in no cluster.
+/// Renders the next step for a node that is not in a cluster.
 fn next(done: &Configured, runs: bool) -> String {
-    let when = if runs { "Next" } else { "Then, once the agent runs" };
+    let when = if runs { "Next" } else { "Next, once the agent is running" };
     let join = "lvs-agent join SEED --token TOKEN";
     match (&done.member_of, done.roles.has(Role::Director)) {
         (Some(_), _) => String::new(),
-        (None, true) => format!("\n{when}:\n  lvs-agent init    # makes a new cluster\n  {join}    # or joins one\n"),
+        (None, true) => format!("\n{when}:\n  lvs-agent init    # create a cluster\n  {join}    # or join one\n"),
         (None, false) => format!("\n{when}:\n  {join}\n"),
     }
 }
 
-/// Warnings, one a line.
+/// Renders warnings, one per line.
 pub(in crate::cli) fn warned(warnings: &[String]) -> String {
     warnings.iter().map(|warning| format!("warning: {}\n", clean(warning))).collect()
 }
@@ -133,15 +126,15 @@ mod tests {
     }
 
     #[test]
-    fn what_was_taken_from_where_is_told_and_what_is_next() {
+    fn output_shows_choices_and_next_step() {
         assert_eq!(
             configured(&done()),
-            "node d1: director\naddress 10.0.0.11, of the default route on eth0\nwrote /etc/lvs-agent/agent.toml\n\
-             the service lvs-agent is enabled and was started\n\n\
-             Next:\n  lvs-agent init    # makes a new cluster\n  lvs-agent join SEED --token TOKEN    # or joins one\n"
+            "node d1: director\naddress 10.0.0.11, from the default route on eth0\nwrote /etc/lvs-agent/agent.toml\n\
+             lvs-agent.service is enabled and was started\n\n\
+             Next:\n  lvs-agent init    # create a cluster\n  lvs-agent join SEED --token TOKEN    # or join one\n"
         );
         let again = Configured { written: false, member_of: Some("0123".to_owned()), service: ServiceOutcome::Running, ..done() };
-        assert!(configured(&again).ends_with("agent.toml says all of that already\nthe service lvs-agent is enabled and runs\n"));
+        assert!(configured(&again).ends_with("agent.toml already has these settings\nlvs-agent.service is enabled and running\n"));
         let late = Configured {
             interface: None,
             taken_from: TakenFrom::Given,
@@ -151,9 +144,9 @@ mod tests {
             ..done()
         };
         let text = configured(&late);
-        assert!(text.contains("address 10.0.0.11:7500, as given, on no interface now\n"), "{text}");
+        assert!(text.contains("address 10.0.0.11:7500, as given, not yet on any interface\n"), "{text}");
         assert!(
-            text.ends_with("run `lvs-agent run`\n\nThen, once the agent runs:\n  lvs-agent join SEED --token TOKEN\n"),
+            text.ends_with("run `lvs-agent run`\n\nNext, once the agent is running:\n  lvs-agent join SEED --token TOKEN\n"),
             "{text}"
         );
         assert_eq!(warned(&done().warnings), "warning: odd?\n");

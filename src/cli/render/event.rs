@@ -1,4 +1,4 @@
-//! Events as lines, and what is missing in a list of them.
+//! Renders events, and warnings about gaps in the history.
 
 use super::{
     Palette,
@@ -9,7 +9,8 @@ use crate::{
     model::{Event, EventKind, NodeName},
 };
 
-/// One line: time, node, kind, subject, what has happened, and who has seen it where that is not the node alone.
+/// Renders one line: time, node, kind, subject, text and, if there are several, the nodes that saw
+/// it.
 pub(in crate::cli) fn event(event: &Event, palette: Palette) -> String {
     let Event { unix_ms, node, kind, subject, text, seen_by, id: _, epoch: _ } = event;
     let tone = match kind {
@@ -38,12 +39,12 @@ pub(in crate::cli) fn event(event: &Event, palette: Palette) -> String {
     format!("{time} {node:<6} {kind} {}: {}{seen}\n", clean(subject), clean(text))
 }
 
-/// The nodes whose record is missing, and from when on the list is whole.
+/// Describes the nodes whose events are missing, and any truncation.
 pub(in crate::cli) fn missing_events(history: &EventHistory) -> Vec<String> {
     let unheard =
-        history.unheard.iter().map(|unheard| format!("what {} has seen is missing: {}", unheard.node, clean(&unheard.why)));
+        history.unheard.iter().map(|unheard| format!("events from {} are missing: {}", unheard.node, clean(&unheard.why)));
     let partial = history.partial_before_unix_ms.map(|unix_ms| {
-        format!("there are too many events: of those before {} only a part is told, see --since", moment(unix_ms))
+        format!("too many events: those before {} are incomplete, see --since", moment(unix_ms))
     });
     unheard.chain(partial).collect()
 }
@@ -54,23 +55,23 @@ mod tests {
     use crate::{events::Unheard, rules::fixture::name};
 
     #[test]
-    fn an_event_is_one_line_with_its_time_in_utc() {
+    fn event_is_one_line_with_utc_time() {
         let (d1, plain) = (name("d1"), Palette { colours: false });
         let down = Event::new("1".to_owned(), 1_797_724_800_007, &d1, EventKind::ServerDown, "http/r1", "is down: d1 refused");
         let line = "2026-12-20T00:00:00.007Z d1     server-down       http/r1: is down: d1 refused\n";
         assert_eq!(event(&down, plain), line);
-        let mut silent = Event::new("1".to_owned(), 0, &d1, EventKind::NodeSilent, "r1", "is not heard any more");
+        let mut silent = Event::new("1".to_owned(), 0, &d1, EventKind::NodeSilent, "r1", "is unreachable");
         silent.seen_by.insert(name("d2"));
-        assert!(event(&silent, plain).ends_with("node-silent       r1: is not heard any more (seen by d1, d2)\n"));
+        assert!(event(&silent, plain).ends_with("node-silent       r1: is unreachable (seen by d1, d2)\n"));
     }
 
     #[test]
-    fn what_is_missing_is_said() {
-        let unheard = vec![Unheard { node: name("r1"), why: "no answer".to_owned() }];
+    fn gaps_in_the_history_are_described() {
+        let unheard = vec![Unheard { node: name("r1"), why: "no response".to_owned() }];
         let history = EventHistory { unheard, partial_before_unix_ms: Some(0), ..EventHistory::default() };
         let said = missing_events(&history);
-        assert_eq!(said[0], "what r1 has seen is missing: no answer");
-        assert!(said[1].contains("before 1970-01-01T00:00:00.000Z only a part"), "{said:?}");
+        assert_eq!(said[0], "events from r1 are missing: no response");
+        assert!(said[1].contains("before 1970-01-01T00:00:00.000Z are incomplete"), "{said:?}");
         assert_eq!(missing_events(&EventHistory::default()), Vec::<String>::new());
     }
 }

@@ -1,4 +1,4 @@
-//! Why a server is in its pool or out of it, for people.
+//! Renders `explain` for a real server.
 
 use super::{
     Palette, WIDTH,
@@ -10,39 +10,39 @@ use crate::{
     model::Event,
 };
 
-/// Where what is said of a word begins.
+/// The column at which values start, after their labels.
 const COLUMN: usize = 12;
 
-/// One server of a service: how it stands, why, who has seen what, and what would change it.
+/// Renders a server's state, the reason for it, each checker's vote and what it needs to return.
 pub(in crate::cli) fn explanation(service: &ServiceStatus, server: &ServerStatus, palette: Palette) -> String {
     let said = server.maintenance.as_ref();
     let weight = weight(server);
     let (tone, state) = match (said.and_then(halted), server.state) {
         (Some(halted), _) => (Tone::Warn, halted),
-        (None, Pool::In) if weight == 0 => (Tone::Warn, "in, with weight 0: it gets no new connections".to_owned()),
-        (None, Pool::In) => (Tone::Good, "in".to_owned()),
-        (None, Pool::Out) => (Tone::Bad, "out".to_owned()),
+        (None, Pool::In) if weight == 0 => (Tone::Warn, "in rotation with weight 0, so it gets no new connections".to_owned()),
+        (None, Pool::In) => (Tone::Good, "in rotation".to_owned()),
+        (None, Pool::Out) => (Tone::Bad, "out of rotation".to_owned()),
     };
     let mut out = format!("{}/{} at {}: {}\n", service.name, server.name, server.address, palette.paint(tone, &state));
     let mut say = |word: &str, text: &str| out += &entry(word, text);
-    say("why", &clean(&server.why));
+    say("reason", &clean(&server.why));
     let of_file = weighed(server).unwrap_or_else(|| server.weight.to_string());
     say("weight", &[of_file].into_iter().chain(slow_start(server)).collect::<Vec<_>>().join(", "));
-    say("verdict", &verdict(service, server));
+    say("health", &verdict(service, server));
     say("VIP", vip(server));
     if let Some(local) = &server.local {
-        say("seen here", &format!("{}: {}", observation(local.state), clean(&local.reason)));
+        say("local", &format!("{}: {}", observation(local.state), clean(&local.reason)));
     }
     for (nth, vote) in server.votes.iter().enumerate() {
-        say(if nth == 0 { "votes" } else { "" }, &ballot(server, vote));
+        say(if nth == 0 { "checkers" } else { "" }, &ballot(server, vote));
     }
     if server.state == Pool::Out {
-        say("to be in", &missing(service, server));
+        say("needs", &missing(service, server));
     }
     out
 }
 
-/// What is said of a word, in lines that fit.
+/// Renders a label and its value, wrapped to the terminal width.
 pub(super) fn entry(word: &str, text: &str) -> String {
     let line = |(nth, line): (usize, String)| {
         let word = if nth == 0 { word } else { "" };
@@ -51,15 +51,16 @@ pub(super) fn entry(word: &str, text: &str) -> String {
     wrap(text, WIDTH - COLUMN).into_iter().enumerate().map(line).collect()
 }
 
-/// What has happened to a server or a VIP group, the latest first, and how long ago. `None`: it was not told in time.
+/// Renders the recent events of a server or VIP group with their ages. `None` means that the
+/// history timed out.
 pub(in crate::cli) fn changes(word: &str, events: Option<&[&Event]>, now_unix_ms: u64) -> String {
     let told = |(nth, event): (usize, &&Event)| {
         let (ago, at) = (age(now_unix_ms.saturating_sub(event.unix_ms)), moment(event.unix_ms));
         entry(if nth == 0 { word } else { "" }, &format!("{ago} ago, {at}: {}", clean(&event.text)))
     };
     match events {
-        None => entry(word, "not known: the members' records of events did not come in time, see `lvs-agent events`"),
-        Some([]) => entry(word, "no such event is in the members' records"),
+        None => entry(word, "unknown: the event history timed out, see `lvs-agent events`"),
+        Some([]) => entry(word, "no recorded events"),
         Some(events) => events.iter().enumerate().map(told).collect(),
     }
 }
@@ -68,36 +69,36 @@ fn verdict(service: &ServiceStatus, server: &ServerStatus) -> String {
     let of_check = || server.own_check.as_ref().or(service.check.as_ref()).map(|check| clean(check)).unwrap_or_default();
     let since = for_so_long(server.verdict_age_ms);
     match server.verdict {
-        VerdictStatus::Up => format!("up{since}, by {}", of_check()),
-        VerdictStatus::Down => format!("down{since}, by {}", of_check()),
-        VerdictStatus::Undecided => format!("none yet, by {}", of_check()),
-        VerdictStatus::Unchecked => "it has no check, and counts as healthy".to_owned(),
+        VerdictStatus::Up => format!("up{since}; check: {}", of_check()),
+        VerdictStatus::Down => format!("down{since}; check: {}", of_check()),
+        VerdictStatus::Undecided => format!("no result yet; check: {}", of_check()),
+        VerdictStatus::Unchecked => "no health check, so assumed healthy".to_owned(),
     }
 }
 
 const fn vip(server: &ServerStatus) -> &'static str {
     match (server.agentless, server.in_place) {
-        (true, _) => "agentless: taken as ready",
-        (false, true) => "ready, as its agent says",
-        (false, false) => "not ready, or its agent has not said so yet",
+        (true, _) => "agentless, so assumed configured",
+        (false, true) => "configured, according to its agent",
+        (false, false) => "not configured, or not yet reported by its agent",
     }
 }
 
 const fn observation(state: ObservationStatus) -> &'static str {
     match state {
         ObservationStatus::Up => "up",
-        ObservationStatus::Suspect => "suspect, its last probe failed",
+        ObservationStatus::Suspect => "suspect (last probe failed)",
         ObservationStatus::Down => "down",
-        ObservationStatus::Unknown => "not known yet",
-        ObservationStatus::Unable => "cannot be asked from there",
+        ObservationStatus::Unknown => "no result yet",
+        ObservationStatus::Unable => "unable to run the check",
     }
 }
 
 fn ballot(server: &ServerStatus, vote: &VoteStatus) -> String {
     let since = for_so_long(vote.age_ms);
     let stale = match vote {
-        VoteStatus { fresh: false, .. } => " (not heard: does not count)",
-        VoteStatus { replaced: true, .. } if server.has_deciding_observers() => " (the others decide without it)",
+        VoteStatus { fresh: false, .. } => " (unreachable, not counted)",
+        VoteStatus { replaced: true, .. } if server.has_deciding_observers() => " (not counted)",
         VoteStatus { .. } => "",
     };
     format!("{}: {}{since}{stale}: {}", vote.voter(), observation(vote.state), clean(&vote.reason))
@@ -107,14 +108,14 @@ fn is_up(vote: &VoteStatus) -> bool {
     vote.fresh && vote.state == ObservationStatus::Up
 }
 
-/// For how many milliseconds so many observers have found a server up, as far as they say that.
+/// Returns how long a majority of checkers has reported the server up, in milliseconds.
 fn up_for(votes: &[&VoteStatus], majority: usize) -> u64 {
     let mut ages: Vec<u64> = votes.iter().filter(|vote| is_up(vote)).map(|vote| vote.age_ms.unwrap_or_default()).collect();
     ages.sort_unstable();
     ages.iter().rev().nth(majority - 1).copied().unwrap_or_default()
 }
 
-/// What keeps it out, as something to be done.
+/// Describes what must happen before the server returns to rotation.
 fn missing(service: &ServiceStatus, server: &ServerStatus) -> String {
     let mut wanted = Vec::new();
     if let Some(halted) = server.maintenance.as_ref().filter(|overrides| overrides.state.is_some()) {
@@ -127,31 +128,31 @@ fn missing(service: &ServiceStatus, server: &ServerStatus) -> String {
         let (own, others): (Vec<_>, Vec<_>) =
             server.votes.iter().filter(|vote| !vote.replaced && (vote.fresh || vote.own)).partition(|vote| vote.own);
         let missing = own.iter().find(|vote| !is_up(vote));
-        wanted.extend(missing.map(|vote| format!("{} must find it up", vote.voter())));
+        wanted.extend(missing.map(|vote| format!("{} must report it up", vote.voter())));
         let (votes, up) = (others.len(), others.iter().filter(|vote| is_up(vote)).count());
         let majority = votes / 2 + 1;
         if missing.is_none() || up < majority {
             wanted.push(match server.steady_ms {
-                _ if votes == 0 => "an observer must be able to ask it, and none is".to_owned(),
+                _ if votes == 0 => "at least one checker must be able to run the check".to_owned(),
                 Some(steady) if up >= majority => {
                     let left = age(steady.saturating_sub(up_for(&others, majority)));
-                    format!("it must stay up for up to {left} more, since it has changed too often")
+                    format!("it was flapping, so it must stay up for up to {left} more")
                 }
                 Some(steady) => {
                     let steady = age(steady);
                     format!(
-                        "{majority} of {votes} observers must see it up for {steady}, since it has changed too often, now {up} do"
+                        "it was flapping, so {majority} of {votes} checkers must report it up for {steady} (currently {up})"
                     )
                 }
-                None => format!("{majority} of {votes} observers must see it up, now {up} do"),
+                None => format!("{majority} of {votes} checkers must report it up (currently {up})"),
             });
         }
     }
     if !server.agentless && !server.in_place {
-        wanted.push(format!("VIP group {} must be ready on it", service.vip));
+        wanted.push(format!("VIP group {} must be configured on it", service.vip));
     }
     if wanted.is_empty() {
-        wanted.push("what stands under `why` must be mended".to_owned());
+        wanted.push("the reason above must be resolved".to_owned());
     }
     wanted.join("; ")
 }
@@ -168,14 +169,14 @@ mod tests {
     };
 
     #[test]
-    fn of_each_change_is_told_how_long_ago_it_was_and_what_speaks_for_it() {
+    fn changes_show_age_time_and_text() {
         let event = |at, kind, text| Event::new(String::new(), at, &"d1".parse().unwrap(), kind, "http/r1", text);
         let (up, down) =
             (event(90_000, EventKind::ServerUp, "is up: d2 200"), event(0, EventKind::ServerDown, "is down: d1 refused"));
         let told = "  changed   5s ago, 1970-01-01T00:01:30.000Z: is up: d2 200\n            1m 35s ago, 1970-01-01T00:00:00.000Z: is down: d1 refused\n";
         assert_eq!(changes("changed", Some(&[&up, &down]), 95_000), told);
-        assert!(changes("changed", Some(&[]), 0).starts_with("  changed   no such event"));
-        assert!(changes("changed", None, 0).starts_with("  changed   not known"));
+        assert!(changes("changed", Some(&[]), 0).starts_with("  changed   no recorded events"));
+        assert!(changes("changed", None, 0).starts_with("  changed   unknown"));
     }
 
     #[test]
@@ -188,22 +189,22 @@ mod tests {
     }
 
     #[test]
-    fn of_a_server_that_has_changed_too_often_is_told_how_long_it_must_stay_up_yet() {
+    fn flapping_server_shows_remaining_hold_time() {
         let mut status = sample::status();
         let server = &mut status.services[0].servers[1];
         server.steady_ms = Some(30_000);
         let told = |status: &Status| {
             let told = explanation(&status.services[0], &status.services[0].servers[1], Palette { colours: false });
-            told.split_whitespace().collect::<Vec<_>>().join(" ").split_once("to be in ").unwrap().1.to_owned()
+            told.split_whitespace().collect::<Vec<_>>().join(" ").split_once(" needs ").unwrap().1.to_owned()
         };
-        assert_eq!(told(&status), "2 of 3 observers must see it up for 30s, since it has changed too often, now 1 do");
+        assert_eq!(told(&status), "it was flapping, so 2 of 3 checkers must report it up for 30s (currently 1)");
         let votes = &mut status.services[0].servers[1].votes;
         (votes[0].state, votes[0].age_ms) = (ObservationStatus::Up, Some(4000));
-        assert_eq!(told(&status), "it must stay up for up to 26s more, since it has changed too often");
+        assert_eq!(told(&status), "it was flapping, so it must stay up for up to 26s more");
     }
 
     #[test]
-    fn observers_that_cannot_ask_are_named_and_not_counted() {
+    fn unable_checkers_are_listed_but_not_counted() {
         let mut status = sample::status();
         let mut told = |unable: &[usize]| {
             for vote in unable {
@@ -211,18 +212,18 @@ mod tests {
                 (vote.state, vote.reason, vote.replaced) = (ObservationStatus::Unable, "no route".to_owned(), true);
             }
             let told = explanation(&status.services[0], &status.services[0].servers[1], Palette { colours: false });
-            told.split_whitespace().collect::<Vec<_>>().join(" ").split_once(" votes ").unwrap().1.to_owned()
+            told.split_whitespace().collect::<Vec<_>>().join(" ").split_once(" checkers ").unwrap().1.to_owned()
         };
         let one = told(&[0]);
-        assert!(one.starts_with("d1: cannot be asked from there for 12s (the others decide without it): no route d2: "), "{one}");
-        assert!(one.ends_with(" to be in 2 of 2 observers must see it up, now 1 do"), "{one}");
+        assert!(one.starts_with("d1: unable to run the check for 12s (not counted): no route d2: "), "{one}");
+        assert!(one.ends_with(" needs 2 of 2 checkers must report it up (currently 1)"), "{one}");
         let all = told(&[1, 2]);
-        assert!(all.starts_with("d1: cannot be asked from there for 12s: no route d2: "), "{all}");
-        assert!(all.ends_with(" to be in an observer must be able to ask it, and none is"), "{all}");
+        assert!(all.starts_with("d1: unable to run the check for 12s: no route d2: "), "{all}");
+        assert!(all.ends_with(" needs at least one checker must be able to run the check"), "{all}");
     }
 
     #[test]
-    fn of_a_drained_server_is_told_since_when_and_what_ends_it() {
+    fn drained_server_shows_how_to_enable_it() {
         let mut status = sample::status();
         let server = &mut status.services[0].servers[0];
         server.state = Pool::Out;
@@ -230,7 +231,7 @@ mod tests {
             Some(MaintenanceStatus { state: Some(Halt::Drained), connections: Some(3), ..MaintenanceStatus::default() });
         let told = explanation(&status.services[0], &status.services[0].servers[0], Palette { colours: false });
         assert!(told.starts_with("http/r1 at 10.0.0.21:80: drained, 3 connections\n"), "{told}");
-        assert!(told.ends_with("  to be in  `lvs-agent enable http/r1`\n"), "{told}");
+        assert!(told.ends_with("  needs     `lvs-agent enable http/r1`\n"), "{told}");
         let shown = super::super::status(&status, false, Palette { colours: false });
         assert!(shown.lines().any(|line| line.trim() == "drained, 3 connections"), "{shown}");
     }

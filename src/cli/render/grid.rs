@@ -1,4 +1,4 @@
-//! Tables that fit: columns as wide as their content, the widest ones clipped when the line is full.
+//! Text tables. Columns fit their content; the widest are clipped if a line would be too long.
 
 use super::text::{Palette, Tone, clip, columns, wrap};
 
@@ -21,14 +21,13 @@ impl<T: Into<String>> From<T> for Cell {
     }
 }
 
-/// A line of values, and the notes under it.
+/// A row of cells, with notes printed below it.
 #[derive(Clone, Debug)]
 pub(super) struct Row {
     pub(super) cells: Vec<Cell>,
     pub(super) notes: Vec<Cell>,
 }
 
-/// A table.
 #[derive(Clone, Debug)]
 pub(super) struct Grid {
     pub(super) headers: Vec<&'static str>,
@@ -38,11 +37,11 @@ pub(super) struct Grid {
 /// No column is clipped below this.
 const NARROWEST: usize = 8;
 const GAP: usize = 2;
-/// Notes stand this much further in than their row.
+/// Indentation of notes relative to their row.
 const NOTE_INDENT: usize = 2;
 
 impl Grid {
-    /// The table's lines, each at most `width` columns with `indent` spaces before it.
+    /// Renders the table, indented by `indent` and at most `width` columns wide.
     pub(super) fn lines(&self, indent: usize, width: usize, palette: Palette) -> Vec<String> {
         let widths = self.widths(width - indent);
         let header: Vec<Cell> = self.headers.iter().map(|header| Cell::new(Tone::Faint, *header)).collect();
@@ -74,7 +73,7 @@ impl Grid {
     }
 }
 
-/// A note, wrapped.
+/// Wraps a note with a hanging indent.
 pub(super) fn note_lines(note: &Cell, indent: usize, width: usize, palette: Palette) -> Vec<String> {
     let pieces = wrap(&note.text, width - indent - 2);
     let place = |(number, piece): (usize, &String)| {

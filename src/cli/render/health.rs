@@ -21,7 +21,7 @@ fn label(health: Health) -> (&'static str, Tone) {
     }
 }
 
-/// The worst condition and the number of others, or what is in order.
+/// Summarises the worst condition and the number of others, or the cluster's totals if healthy.
 pub(in crate::cli) fn health_summary(status: &Status) -> String {
     let mut problems = status.conditions.iter().filter(|condition| condition.severity > Severity::Info);
     match (problems.next(), problems.count()) {
@@ -34,7 +34,7 @@ pub(in crate::cli) fn health_summary(status: &Status) -> String {
             let PoolCounts { services, servers, servers_in } = status.counts;
             let plural = |count: usize, noun: &str| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
             let (nodes, groups) = (plural(status.nodes.len(), "node"), plural(status.vips.len(), "VIP group"));
-            format!("{nodes}, {groups}, {}, {servers_in} of {} in", plural(services, "service"), plural(servers, "server"))
+            format!("{nodes}, {groups}, {}, {servers_in} of {} in rotation", plural(services, "service"), plural(servers, "server"))
         }
     }
 }
@@ -93,6 +93,6 @@ mod tests {
     #[test]
     fn advice_is_shown_on_request() {
         let shown = |with_advice| info_lines(&sample::status(), with_advice, Palette { colours: false }).concat();
-        assert!(shown(false).is_empty() && shown(true).contains("voters are real servers"));
+        assert!(shown(false).is_empty() && shown(true).contains("quorum depends on real servers"));
     }
 }

@@ -1,4 +1,4 @@
-//! IPVS's table in the words and columns of ipvsadm(8).
+//! Renders IPVS tables in the formats of ipvsadm(8).
 
 use crate::{
     base::io::port_names::PortNames,
@@ -13,36 +13,35 @@ use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
 };
 
-/// Longest IPv4 service and destination, in characters: ipvsadm cuts names off there.
+/// ipvsadm truncates IPv4 service and destination names to these widths.
 const SERVICE_WIDTH: usize = 33;
 const DEST_WIDTH: usize = 28;
 
-/// What is shown beside each service and destination.
+/// The set of columns to show.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Columns {
     /// Method, weight, connections.
     #[default]
     Plain,
-    /// The same with the tunnel.
+    /// Like `Plain`, plus the tunnel type.
     Tunnels,
     /// Totals.
     Stats,
-    /// For one second.
+    /// Per-second rates.
     Rate,
-    /// When a destination gets no new connections.
+    /// Connection thresholds.
     Thresholds,
-    /// Clients that come again.
+    /// Persistent connections.
     Persistent,
 }
 
-/// How it is shown.
+/// Options for rendering a listing.
 #[derive(Clone, Debug)]
 pub struct Style {
-    /// What is shown.
     pub columns: Columns,
-    /// Large numbers in full.
+    /// Print exact numbers, without unit suffixes.
     pub exact: bool,
-    /// What ports are called; nothing in it: numbers.
+    /// Service names for ports. If empty, ports are numeric.
     pub names: PortNames,
 }
 
@@ -64,7 +63,7 @@ pub fn one_service(service: &ListedService, style: &Style) -> String {
     })
 }
 
-/// `ipvsadm -S -n`, with the thresholds, which that one leaves out.
+/// `ipvsadm -S -n`, plus the thresholds that ipvsadm omits.
 pub fn saved(listing: &Listing) -> String {
     let names = PortNames::default();
     written(|out| {
@@ -96,13 +95,13 @@ pub fn daemons(daemons: &[SyncDaemon]) -> String {
     daemons.iter().map(line).collect()
 }
 
-/// The title of `ipvsadm -L -c`; `with_engines`: with `--persistent-conn`, by which it shows what persistence engines have read.
+/// The header of `ipvsadm -L -c`. `with_engines` adds the columns of `--persistent-conn`.
 pub fn connections_title(with_engines: bool) -> String {
     let last = if with_engines { "destination        pe name          pe_data" } else { "destination" };
     format!("IPVS connection entries\npro expire {:<11} {:<18} {:<18} {last}\n", "state", "source", "virtual")
 }
 
-/// A line of `ipvsadm -L -c`; `with_engines`: as for the title.
+/// One line of `ipvsadm -L -c`. `with_engines` adds the persistence engine's name and data.
 pub fn connection(connection: &Connection, names: &PortNames, with_engines: bool) -> String {
     let Connection { protocol, expires_s, state, ends, engine } = connection;
     let known = Protocol::ALL.into_iter().find(|known| known.to_string().eq_ignore_ascii_case(protocol));
@@ -191,7 +190,7 @@ fn counters(counters: &Counters, style: &Style) -> String {
     numbers.map(|number| if style.exact { format!(" {number:>8}") } else { short(number) }).concat()
 }
 
-/// In nine columns, the last of them a unit where the number is too long.
+/// Formats a number in nine columns, with a unit suffix if it is too large.
 fn short(number: u64) -> String {
     match number {
         0..100_000_000 => format!("{number:>9}"),
@@ -244,7 +243,7 @@ fn flags_of(options: &ServiceOptions) -> String {
     options.scheduler_flags().texts(&scheduler).join(",")
 }
 
-/// What netmask a persistent service has, if it is not that of single clients.
+/// Returns a persistent service's netmask, unless it is a host mask.
 fn mask_of(options: &ServiceOptions, family: Family) -> Option<String> {
     match family {
         Family::V4 if options.netmask == u32::MAX => None,
@@ -320,7 +319,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_persistence_engine_has_read_stands_behind_the_server_if_it_is_wanted() {
+    fn persistence_engine_data_is_shown_on_request() {
         let read: Connection = "UDP 0A00000A 13C4 0A000064 13C4 0A000015 13C4 UDP             299 sip a@b".parse().unwrap();
         let shown = |with_engines| connection(&read, &PortNames::default(), with_engines);
         let plain = "UDP 04:59  UDP         10.0.0.10:5060     10.0.0.100:5060    10.0.0.21:5060";

@@ -22,7 +22,7 @@ pub(in crate::cli) fn upgrade(status: &UpgradeStatus, palette: Palette) -> Strin
     let blockers: Vec<String> = status.blockers().map(|line| format!("  {}", clean(line))).collect();
     lines.push(match (level < max_level, blockers.is_empty()) {
         (false, _) => "no upgrade is waiting to be finished".to_owned(),
-        (true, true) => "nothing blocks `lvs-agent upgrade finish`; until then, every node can go back".to_owned(),
+        (true, true) => "ready for `lvs-agent upgrade finish`; until then, any node can be downgraded".to_owned(),
         (true, false) => "`lvs-agent upgrade finish` is blocked:".to_owned(),
     });
     lines.into_iter().chain(blockers).map(|line| line + "\n").collect()
@@ -36,22 +36,22 @@ fn row(node: &NodeVersion) -> Row {
     Row { cells: vec![node.name.to_string().into(), state, version, commit, level], notes: Vec::new() }
 }
 
-/// A backup in a few words.
+/// Describes a backup in one line.
 pub(in crate::cli) fn backup_summary(backup: &Backup) -> String {
     let Backup { made_by, made_unix_s, state, .. } = backup;
     let (cluster, made) = (clean(&state.cluster_id), date(*made_unix_s));
-    format!("the backup of cluster {cluster} at revision {}, made on {made_by} at {made}", state.revision)
+    format!("the backup of cluster {cluster} at revision {}, created on {made_by} at {made}", state.revision)
 }
 
-/// The result of a recovery, with what is left to do.
+/// Renders the result of a recovery and the remaining steps.
 pub(in crate::cli) fn recovered(answer: &RecoverAnswer, missing: &[NodeName]) -> String {
     let RecoverAnswer { cluster_id, node, revision } = answer;
-    let done = format!("cluster {} is recovered on {node}, at revision {revision}\n", clean(cluster_id));
+    let done = format!("recovered cluster {} on {node}, at revision {revision}\n", clean(cluster_id));
     if missing.is_empty() {
         return done;
     }
     let names = missing.iter().map(NodeName::as_str).collect::<Vec<_>>().join(" ");
     format!(
-        "{done}not back yet: {names}\nNodes that are alive rejoin by themselves. Remove the others with `lvs-agent node remove NAME...`\n"
+        "{done}still unreachable: {names}\nRunning nodes rejoin automatically. Remove the others with `lvs-agent node remove NAME...`\n"
     )
 }

@@ -1,4 +1,4 @@
-//! What administrators say of a server, and which weight it has by that, in words.
+//! Renders a server's overrides and effective weight.
 
 use super::text::date;
 use crate::{
@@ -6,7 +6,8 @@ use crate::{
     model::Halt,
 };
 
-/// `drained since 2026-12-20 09:30 UTC, 3 connections`; `None`: the server is in service.
+/// Renders `drained since 2026-12-20 09:30 UTC, 3 connections`, or `None` if the server is in
+/// service.
 pub(super) fn halted(said: &MaintenanceStatus) -> Option<String> {
     let state = said.state?;
     let since = said.since_unix_s.map(|since| format!(" since {}", date(since))).unwrap_or_default();
@@ -14,35 +15,36 @@ pub(super) fn halted(said: &MaintenanceStatus) -> Option<String> {
         (Halt::Disabled, _) => String::new(),
         (Halt::Drained, Some(1)) => ", 1 connection".to_owned(),
         (Halt::Drained, Some(count)) => format!(", {count} connections"),
-        (Halt::Drained, None) => ", connections not known".to_owned(),
+        (Halt::Drained, None) => ", connection count unknown".to_owned(),
     };
     Some(format!("{state}{since}{connections}"))
 }
 
-/// `5 by hand since 2026-12-20 09:30 UTC, 1 in the cluster file`; `None`: the server has the weight of the cluster file.
+/// Renders `5 set manually since 2026-12-20 09:30 UTC, 1 in the cluster file`, or `None` if the
+/// server has its configured weight.
 pub(super) fn weighed(server: &ServerStatus) -> Option<String> {
     let by_hand = server.maintenance.as_ref().and_then(|said| {
         let since = said.weight_since_unix_s.map(|since| format!(" since {}", date(since))).unwrap_or_default();
-        said.weight.map(|weight| format!("{weight} by hand{since}"))
+        said.weight.map(|weight| format!("{weight} set manually{since}"))
     });
-    let own = server.own_weight.filter(|own| *own == weight(server)).map(|own| format!("{own} by its own agent"));
-    let told = own.or(by_hand).or_else(|| server.check_weight.map(|weight| format!("{weight} by its check")))?;
+    let own = server.own_weight.filter(|own| *own == weight(server)).map(|own| format!("{own} set by its own agent"));
+    let told = own.or(by_hand).or_else(|| server.check_weight.map(|weight| format!("{weight} set by its health check")))?;
     Some(format!("{told}, {} in the cluster file", server.weight))
 }
 
-/// The weight that it has once no slow start is under way.
+/// Returns the effective weight, ignoring slow start.
 pub(super) fn weight(server: &ServerStatus) -> u16 {
     let by_hand = server.maintenance.as_ref().and_then(|said| said.weight);
     let weight = by_hand.or(server.check_weight).unwrap_or(server.weight);
     server.own_weight.map_or(weight, |own| own.min(weight))
 }
 
-/// `slow start: 30% of its weight for now`; `None`: the server has all of its weight.
+/// Describes a slow start in progress.
 pub(super) fn slow_start(server: &ServerStatus) -> Option<String> {
-    server.slow_start.map(|percent| format!("slow start: {percent}% of its weight for now"))
+    server.slow_start.map(|percent| format!("slow start: currently {percent}% of its weight"))
 }
 
-/// What is to be looked at, one line each, on stderr.
+/// Renders warnings, one per line.
 pub(in crate::cli) fn consequences(warnings: &[String]) -> String {
     warnings.iter().map(|warning| format!("warning: {}\n", super::text::clean(warning))).collect()
 }
@@ -52,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_drained_server_is_told_with_its_connections_and_a_disabled_one_without() {
+    fn overrides_are_described() {
         let drained = MaintenanceStatus {
             state: Some(Halt::Drained),
             since_unix_s: Some(1_795_000_000),
@@ -67,10 +69,10 @@ mod tests {
         let mut server = crate::api::status::sample::status().services.remove(0).servers.remove(0);
         assert_eq!((weighed(&server), weight(&server)), (None, 1));
         server.check_weight = Some(9);
-        assert_eq!((weighed(&server).as_deref(), weight(&server)), (Some("9 by its check, 1 in the cluster file"), 9));
+        assert_eq!((weighed(&server).as_deref(), weight(&server)), (Some("9 set by its health check, 1 in the cluster file"), 9));
         server.maintenance = Some(drained);
-        assert_eq!((weighed(&server).as_deref(), weight(&server)), (Some("5 by hand, 1 in the cluster file"), 5));
+        assert_eq!((weighed(&server).as_deref(), weight(&server)), (Some("5 set manually, 1 in the cluster file"), 5));
         server.own_weight = Some(0);
-        assert_eq!((weighed(&server).as_deref(), weight(&server)), (Some("0 by its own agent, 1 in the cluster file"), 0));
+        assert_eq!((weighed(&server).as_deref(), weight(&server)), (Some("0 set by its own agent, 1 in the cluster file"), 0));
     }
 }

@@ -1,4 +1,4 @@
-//! What each observer finds of each server, as a table: a row or a column that differs from all others shows where the fault is.
+//! Renders each checker's result for each server. A row or column that stands out locates a fault.
 
 use super::{
     WIDTH,
@@ -11,7 +11,7 @@ use crate::{
 };
 use std::collections::BTreeSet;
 
-/// More stand in a table of their own.
+/// Maximum checkers per table. Any others go into further tables.
 const OBSERVERS: usize = 9;
 
 /// `status --matrix`
@@ -22,7 +22,7 @@ pub(in crate::cli) fn matrix(status: &Status, palette: Palette) -> String {
     let observers: BTreeSet<&NodeName> =
         servers.iter().flat_map(|(_, server)| server.votes.iter().map(|vote| &vote.observer)).collect();
     if observers.is_empty() {
-        return "no server has a check that is asked\n".to_owned();
+        return "no server is being health-checked\n".to_owned();
     }
     let observers: Vec<&NodeName> = observers.into_iter().collect();
     let tables = observers.chunks(OBSERVERS).map(|some| {
@@ -34,7 +34,7 @@ pub(in crate::cli) fn matrix(status: &Status, palette: Palette) -> String {
             let cells = [Cell::from(format!("{service}/{}", server.name)), verdict(server.verdict)];
             Row { cells: cells.into_iter().chain(found).collect(), notes: Vec::new() }
         });
-        let mut headers = vec!["SERVER", "VERDICT", "OBSERVERS"];
+        let mut headers = vec!["SERVER", "HEALTH", "CHECKERS"];
         headers.resize(2 + some.len(), "");
         let lines = Grid { headers, rows: std::iter::once(head).chain(rows).collect() }.lines(0, WIDTH, palette);
         lines.iter().map(|line| format!("{line}\n")).collect::<String>()
@@ -53,7 +53,7 @@ fn verdict(verdict: VerdictStatus) -> Cell {
 fn found(vote: Option<&VoteStatus>) -> Cell {
     let Some(vote) = vote else { return Cell::new(Tone::Faint, "-") };
     match vote.state {
-        _ if !vote.fresh => Cell::new(Tone::Warn, "silent"),
+        _ if !vote.fresh => Cell::new(Tone::Warn, "unreachable"),
         ObservationStatus::Up => Cell::new(Tone::Good, "up"),
         ObservationStatus::Suspect => Cell::new(Tone::Warn, "suspect"),
         ObservationStatus::Down => Cell::new(Tone::Bad, "down"),
@@ -71,6 +71,6 @@ mod tests {
     fn each_server_has_a_row_and_each_observer_a_column() {
         insta::assert_snapshot!(matrix(&sample::status(), Palette { colours: false }));
         let unchecked = Status { services: Vec::new(), ..sample::status() };
-        assert_eq!(matrix(&unchecked, Palette { colours: false }), "no server has a check that is asked\n");
+        assert_eq!(matrix(&unchecked, Palette { colours: false }), "no server is being health-checked\n");
     }
 }

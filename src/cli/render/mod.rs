@@ -1,4 +1,4 @@
-//! The text output of commands: pure functions, at most [`WIDTH`] columns.
+//! Pure functions that render command output as text, at most [`WIDTH`] columns wide.
 
 mod check;
 mod configure;
@@ -36,5 +36,5 @@ pub(super) use switchover::moves;
 pub(super) use text::Palette;
 pub(super) use verify::verification;
 
-/// Columns of a terminal that every table fits in.
+/// The terminal width that every table fits.
 const WIDTH: usize = 100;

@@ -1,4 +1,4 @@
-//! Shows plans and what an apply changed.
+//! Renders the output of `plan` and `apply`.
 
 use super::text::{Palette, Tone, clean};
 use crate::{
@@ -7,10 +7,10 @@ use crate::{
     rules::{Difference, Warning},
 };
 
-/// More lines than these tell nobody anything.
+/// Maximum number of changes printed as text.
 const SHOWN_CHANGES: usize = 1000;
 
-/// A plan, one line a change.
+/// Renders a plan, one line per change.
 pub(in crate::cli) fn plan(plan: &PlanAnswer, palette: Palette) -> String {
     if plan.changes.is_empty() {
         return format!("no changes: the cluster is at revision {}\n", plan.revision);
@@ -20,7 +20,7 @@ pub(in crate::cli) fn plan(plan: &PlanAnswer, palette: Palette) -> String {
     format!("{}{count} change{plural} to revision {}\n", lines(&plan.changes, palette), plan.revision)
 }
 
-/// What an apply changed.
+/// Renders the changes that an apply made.
 pub(in crate::cli) fn applied(answer: &ApplyAnswer, palette: Palette) -> String {
     if !answer.changed {
         return format!("no changes: the cluster is at revision {}\n", answer.revision);
@@ -28,9 +28,9 @@ pub(in crate::cli) fn applied(answer: &ApplyAnswer, palette: Palette) -> String 
     format!("{}applied: the cluster is at revision {}\n", lines(&answer.changes, palette), answer.revision)
 }
 
-/// What to look at, one line each, with its place in the file `name` of this `text` where it has one.
+/// Renders warnings, one per line, each with its position in the file if known.
 pub(in crate::cli) fn warnings(warnings: &[Warning], name: &str, text: &str) -> String {
-    // Reading a large file again takes a while.
+    // Parsing a large file again is slow, so skip it if there are no warnings.
     let places = if warnings.is_empty() { PartPlaces::default() } else { PartPlaces::of(name, text) };
     let line = |warning: &Warning| {
         let place = places.of_warning(warning).map(|place| format!("{}: ", clean(place))).unwrap_or_default();
@@ -39,7 +39,7 @@ pub(in crate::cli) fn warnings(warnings: &[Warning], name: &str, text: &str) -> 
     warnings.iter().map(line).collect()
 }
 
-/// What is good to know of the cluster, told beside changes only: a file that is applied again and again says nothing new.
+/// Renders notes only if there are changes, so that reapplying a file stays quiet.
 pub(in crate::cli) fn notes(notes: &[String], changes: &[Difference]) -> String {
     let told = if changes.is_empty() { &[] } else { notes };
     told.iter().map(|note| format!("note: {}\n", clean(note))).collect()
@@ -56,7 +56,7 @@ fn lines(changes: &[Difference], palette: Palette) -> String {
     };
     let mut text: String = changes.iter().take(SHOWN_CHANGES).map(line).collect();
     if changes.len() > SHOWN_CHANGES {
-        text += &format!("… and {} more changes: `--json` has them all\n", changes.len() - SHOWN_CHANGES);
+        text += &format!("… and {} more changes: use `--json` to see all\n", changes.len() - SHOWN_CHANGES);
     }
     text
 }
@@ -67,7 +67,7 @@ mod tests {
     use crate::rules::MissingInterface;
 
     #[test]
-    fn notes_are_told_beside_changes_only() {
+    fn notes_are_shown_only_with_changes() {
         let told = ["real servers decide".to_owned()];
         assert_eq!(notes(&told, &[]), "");
         let changes = [Difference::Remove { what: "vip web".to_owned() }];
@@ -75,15 +75,15 @@ mod tests {
     }
 
     #[test]
-    fn a_long_plan_is_cut_and_says_so() {
+    fn long_plan_is_truncated() {
         let changes = vec![Difference::Remove { what: "server http/r1".to_owned() }; SHOWN_CHANGES + 7];
         let text = lines(&changes, Palette { colours: false });
         assert_eq!(text.lines().count(), SHOWN_CHANGES + 1);
-        assert_eq!(text.lines().last(), Some("… and 7 more changes: `--json` has them all"));
+        assert_eq!(text.lines().last(), Some("… and 7 more changes: use `--json` to see all"));
     }
 
     #[test]
-    fn each_warning_is_a_line_that_names_nodes_and_what_to_do() {
+    fn warnings_have_position_nodes_and_fix() {
         let lacks = |node: &str| MissingInterface {
             node: node.parse().unwrap(),
             interface: "eth9".to_owned(),

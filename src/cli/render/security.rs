@@ -1,4 +1,4 @@
-//! Shows tokens and the commands to join with, members, remote identities.
+//! Renders join tokens, members and remote identities.
 
 use super::{
     WIDTH,
@@ -15,20 +15,20 @@ use crate::{
 };
 use std::net::SocketAddr;
 
-/// What a new cluster's founder does next.
+/// Renders the result of `init`, with the `join` command for the other nodes.
 pub(in crate::cli) fn founded(made: &InitAnswer) -> String {
     let InitAnswer { membership, seed, token } = made;
-    let head = format!("cluster {} is made; {} is its first member\n", membership.cluster_id, membership.node);
+    let head = format!("created cluster {} with {} as its first member\n", membership.cluster_id, membership.node);
     match token {
         Some(made) => format!("{head}\nNext, on every other node:\n{}", invitation(made, &[*seed])),
         None => format!(
-            "{head}\nNext, on every other node, with a certificate of your own ca in its agent.toml:\n  lvs-agent join {}\n",
+            "{head}\nNext, on every other node, with a certificate from your CA in its agent.toml:\n  lvs-agent join {}\n",
             seeds(&[*seed])
         ),
     }
 }
 
-/// A token that was just made.
+/// Renders a new token with its `join` command.
 pub(in crate::cli) fn token(made: &TokenMade, members: &[SocketAddr]) -> String {
     let whom = if made.status.uses_left == 1 { "the new node" } else { "each new node" };
     format!("Run this on {whom}:\n{}", invitation(made, members))
@@ -43,9 +43,9 @@ fn invitation(made: &TokenMade, members: &[SocketAddr]) -> String {
     };
     format!(
         "  lvs-agent join {} --token {}\n\n\
-         The token lets in {nodes}, {}, until {}.\n\
-         Whoever has it can join: hand it on like a password.\n\
-         To take it back: lvs-agent token revoke {id}\n",
+         The token admits {nodes}, {}, until {}.\n\
+         Anyone who has it can join, so treat it like a password.\n\
+         To revoke it: lvs-agent token revoke {id}\n",
         seeds(members),
         token.as_str(),
         allowed(roles),
@@ -63,12 +63,12 @@ fn seeds(members: &[SocketAddr]) -> String {
 
 fn allowed(roles: &Roles) -> String {
     match Role::ALL.iter().all(|role| roles.has(*role)) {
-        true => "of any role".to_owned(),
+        true => "with any role".to_owned(),
         false => format!("as {}", roles.iter().map(|role| role.to_string()).collect::<Vec<_>>().join(" or ")),
     }
 }
 
-/// A table of tokens; empty without any.
+/// Renders a table of tokens, or nothing if there are none.
 pub(in crate::cli) fn tokens(tokens: &[TokenStatus], palette: Palette) -> String {
     let cells = |token: &TokenStatus| -> Vec<Cell> {
         let TokenStatus { id, roles, uses_left, expires_unix_s, made_by } = token;
@@ -80,10 +80,10 @@ pub(in crate::cli) fn tokens(tokens: &[TokenStatus], palette: Palette) -> String
             made_by.to_string().into(),
         ]
     };
-    table(vec!["TOKEN", "ROLES", "USES LEFT", "UNTIL", "MADE BY"], tokens.iter().map(cells), palette)
+    table(vec!["TOKEN", "ROLES", "USES LEFT", "EXPIRES", "CREATED ON"], tokens.iter().map(cells), palette)
 }
 
-/// A table of remote identities; empty without any.
+/// Renders a table of remote identities, or nothing if there are none.
 pub(in crate::cli) fn identities(identities: &[IdentityStatus], palette: Palette) -> String {
     let cells = |identity: &IdentityStatus| -> Vec<Cell> {
         let IdentityStatus { name, access, certificate, expires_unix_s } = identity;
@@ -95,47 +95,47 @@ pub(in crate::cli) fn identities(identities: &[IdentityStatus], palette: Palette
             certificate.to_string().into(),
         ]
     };
-    table(vec!["IDENTITY", "ACCESS", "UNTIL", "CERTIFICATE"], identities.iter().map(cells), palette)
+    table(vec!["IDENTITY", "ACCESS", "EXPIRES", "CERTIFICATE"], identities.iter().map(cells), palette)
 }
 
-/// An identity that was just made.
+/// Renders a new identity with a usage example.
 pub(in crate::cli) fn identity(identity: &IdentityStatus, file: &str) -> String {
     let IdentityStatus { name, access, certificate: _, expires_unix_s } = identity;
     let may = match access {
-        Access::ReadOnly => "look at this cluster",
-        Access::Admin => "administer this cluster",
+        Access::ReadOnly => "read-only access",
+        Access::Admin => "admin access",
     };
     format!(
-        "{name} may {may} from afar until {}\n\
-         its key, its certificate and the cluster's ca are in {file}, for your eyes only; use it so:\n  \
+        "{name} has remote {may} until {}\n\
+         its key, certificate and the cluster's CA are in {file}; keep it private. Example:\n  \
          lvs-agent --server HOST:PORT --cert {file} status\n",
         date(*expires_unix_s)
     )
 }
 
-/// A table of members, and why each votes or does not; empty outside a cluster.
+/// Renders a table of members with their Raft status, or nothing outside a cluster.
 pub(in crate::cli) fn nodes(status: &Status, palette: Palette) -> String {
     let Some(cluster) = &status.cluster else { return String::new() };
-    let headers = vec!["NODE", "ROLES", "ADDRESS", "ZONE", "STATE", "VOTES", "VERSION", "CERTIFICATE"];
+    let headers = vec!["NODE", "ROLES", "ADDRESS", "ZONE", "STATE", "VOTER", "VERSION", "CERTIFICATE"];
     let rows = status.nodes.iter().map(|node| Row { cells: node_cells(node, cluster), notes: node_notes(node) });
     shown(Grid { headers, rows: rows.collect() }, palette)
 }
 
-/// The barred names, in one paragraph; empty when there are none.
+/// Renders the barred names as one paragraph, or nothing if there are none.
 pub(in crate::cli) fn barred(status: &Status) -> String {
     let names = status.cluster.iter().flat_map(|cluster| &cluster.security.barred);
     let names: Vec<String> = names.map(ToString::to_string).collect();
     if names.is_empty() {
         return String::new();
     }
-    let text = format!("removed, and kept out until `lvs-agent node allow NAME`: {}", names.join(", "));
+    let text = format!("removed and barred until `lvs-agent node allow NAME`: {}", names.join(", "));
     wrap(&text, WIDTH).iter().map(|line| format!("{line}\n")).collect()
 }
 
 fn node_cells(node: &NodeStatus, cluster: &ClusterStatus) -> Vec<Cell> {
-    let state = if node.reachable { Cell::new(Tone::Good, "reachable") } else { Cell::new(Tone::Bad, "not heard") };
+    let state = if node.reachable { Cell::new(Tone::Good, "reachable") } else { Cell::new(Tone::Bad, "unreachable") };
     let votes = match (cluster.leader.as_ref() == Some(&node.name), node.voter) {
-        (true, _) => "leads",
+        (true, _) => "leader",
         (false, true) => "yes",
         (false, false) => "no",
     };

@@ -1,4 +1,4 @@
-//! Shows a status to a person.
+//! Renders `status` as text.
 
 use super::{
     WIDTH,
@@ -16,23 +16,23 @@ use crate::{
 };
 
 const INDENT: usize = 2;
-/// Where the nodes' zones stand, where nodes have any.
+/// Position of the ZONE column, shown only if some node has a zone.
 const ZONE_COLUMN: usize = 3;
-/// Votes up to this length stand in the server's line, longer ones below it.
+/// Votes up to this width go in the server's row, longer ones below it.
 const VOTES_COLUMN: usize = 46;
-/// Up to so many servers are all shown. In a larger cluster a person wants to see those that are out.
+/// Up to this many servers are all shown. Larger clusters show only services with a server out of
+/// rotation.
 const SHOWN_SERVERS: usize = 200;
-/// How many dissenting votes are spelt out per server; the JSON form has them all.
+/// Maximum dissenting votes listed per server. The JSON output has all of them.
 const SPELT_OUT: usize = 5;
 
-/// The status as text.
 pub(in crate::cli) fn status(status: &Status, with_advice: bool, palette: Palette) -> String {
     let mut lines = vec![first_line(status, palette)];
     lines.extend(headline(status, palette));
     section(&mut lines, "NODES", nodes(status, palette), palette);
     section(&mut lines, "VIPS", vips(&status.vips, palette), palette);
     lines.extend(services(status, palette));
-    section(&mut lines, "NOT OURS (in this node's kernel, left alone)", texts(&status.foreign, Tone::Plain, palette), palette);
+    section(&mut lines, "UNMANAGED IPVS SERVICES (on this node)", texts(&status.foreign, Tone::Plain, palette), palette);
     section(&mut lines, "PROBLEMS", problem_lines(status, palette), palette);
     section(&mut lines, "NOTES", info_lines(status, with_advice, palette), palette);
     lines.push(String::new());
@@ -52,7 +52,7 @@ fn texts(texts: &[String], tone: Tone, palette: Palette) -> Vec<String> {
 }
 
 fn headline(status: &Status, palette: Palette) -> Vec<String> {
-    let seen_from = format!("as {} knows it, lvs-agent {}", status.this, clean(&status.version));
+    let seen_from = format!("as seen by {}, lvs-agent {}", status.this, clean(&status.version));
     let Some(cluster) = &status.cluster else {
         let what = if status.not_started.is_some() { "NOT STARTED" } else { "no cluster" };
         return wrap(&format!("{what}, {seen_from}"), WIDTH);
@@ -63,20 +63,20 @@ fn headline(status: &Status, palette: Palette) -> Vec<String> {
     let mut lines: Vec<String> = first.iter().map(|line| palette.paint(Tone::Strong, line)).collect();
     lines.push(match quorum {
         true => palette.paint(Tone::Good, "quorum: yes"),
-        false => palette.paint(Tone::Bad, "NO QUORUM: rules and verdicts are frozen, forwarding goes on"),
+        false => palette.paint(Tone::Bad, "NO QUORUM: configuration and health states are frozen; forwarding continues"),
     });
-    lines.extend(wrap(&format!("voters {}", voters(cluster, &status.nodes)), WIDTH));
+    lines.extend(wrap(&format!("voters: {}", voters(cluster, &status.nodes)), WIDTH));
     lines.extend(keys(security).iter().flat_map(|line| wrap(line, WIDTH)));
     if let Some(rotating) = &security.rotating {
-        let text = wrap(&format!("replacing: {}", clean(rotating)), WIDTH);
+        let text = wrap(&format!("rotating: {}", clean(rotating)), WIDTH);
         lines.extend(text.iter().map(|line| palette.paint(Tone::Warn, line)));
     }
     lines.extend(wrap(&seen_from, WIDTH));
-    lines.extend(status.no_fence.iter().flat_map(|why| wrap(&format!("no fence in this kernel: {}", clean(why)), WIDTH)));
+    lines.extend(status.no_fence.iter().flat_map(|why| wrap(&format!("kernel fence unavailable: {}", clean(why)), WIDTH)));
     lines
 }
 
-/// The voters, and why they vote.
+/// Lists the voters, each with the reason why it votes.
 fn voters(cluster: &ClusterStatus, nodes: &[NodeStatus]) -> String {
     let why = |voter: &NodeName| nodes.iter().find(|node| node.name == *voter).map(|node| clean(&node.voter_why));
     let word = |voter: &NodeName| match why(voter).filter(|why| !why.is_empty()) {
@@ -86,14 +86,14 @@ fn voters(cluster: &ClusterStatus, nodes: &[NodeStatus]) -> String {
     cluster.voters.iter().map(word).collect::<Vec<_>>().join(", ")
 }
 
-/// The gossip key and the CA in use, where there are any.
+/// Describes the gossip key and CA in use, if any.
 fn keys(security: &SecurityStatus) -> Option<String> {
     let SecurityStatus { authority, other_authorities, key, other_keys, rotating: _, barred: _ } = security;
     let key = key.as_ref()?;
     let others = |others: String| if others.is_empty() { others } else { format!(" (also {others})") };
     let authority = match authority {
-        Some(ca) => format!("ca {ca}{}", others(joined(other_authorities))),
-        None => "certificates from your own ca".to_owned(),
+        Some(ca) => format!("CA {ca}{}", others(joined(other_authorities))),
+        None => "external CA".to_owned(),
     };
     Some(format!("gossip key {key}{}, {authority}", others(joined(other_keys))))
 }
@@ -106,7 +106,7 @@ fn nodes(status: &Status, palette: Palette) -> Vec<String> {
     let Some(cluster) = &status.cluster else { return Vec::new() };
     let zones = status.nodes.iter().any(|node| node.zone.is_some());
     let rows = status.nodes.iter().map(|node| Row { cells: node_cells(node, cluster, zones), notes: Vec::new() }).collect();
-    let mut headers = vec!["NODE", "ROLES", "ADDRESS", "STATE", "RAFT", "RULES", "VERSION"];
+    let mut headers = vec!["NODE", "ROLES", "ADDRESS", "STATE", "RAFT", "CONFIG", "VERSION"];
     if zones {
         headers.insert(ZONE_COLUMN, "ZONE");
     }
@@ -118,12 +118,12 @@ fn node_cells(node: &NodeStatus, cluster: &ClusterStatus, zones: bool) -> Vec<Ce
         (true, false) if node.maintenance_since_unix_s.is_some() => Cell::new(Tone::Warn, "maintenance"),
         (true, false) => Cell::new(Tone::Good, "reachable"),
         (true, true) => Cell::new(Tone::Warn, "withdrawn"),
-        (false, _) => Cell::new(Tone::Bad, "not heard"),
+        (false, _) => Cell::new(Tone::Bad, "unreachable"),
     };
     let raft = match (cluster.leader.as_ref() == Some(&node.name), node.voter) {
         (true, _) => "leader",
         (false, true) => "voter",
-        (false, false) => "follows",
+        (false, false) => "non-voter",
     };
     let rules = if node.revision < cluster.revision { Tone::Warn } else { Tone::Plain };
     let mut cells = vec![
@@ -146,7 +146,7 @@ fn vips(vips: &[VipStatus], palette: Palette) -> Vec<String> {
         return Vec::new();
     }
     let rows = vips.iter().map(|vip| Row { cells: vip_cells(vip), notes: vip_notes(vip) }).collect();
-    Grid { headers: vec!["VIP", "HOLDER", "EPOCH", "HELD FOR", "INTERFACE", "ADDRESSES"], rows }.lines(INDENT, WIDTH, palette)
+    Grid { headers: vec!["VIP", "ACTIVE", "EPOCH", "HELD FOR", "INTERFACE", "ADDRESSES"], rows }.lines(INDENT, WIDTH, palette)
 }
 
 fn vip_cells(vip: &VipStatus) -> Vec<Cell> {
@@ -154,10 +154,10 @@ fn vip_cells(vip: &VipStatus) -> Vec<Cell> {
     let holder = match (&vip.holder, other) {
         (Some(holder), _) => Cell::new(Tone::Good, holder.to_string()),
         (None, Some(other)) => Cell::new(Tone::Good, other.to_string()),
-        (None, None) => Cell::new(Tone::Bad, "nobody"),
+        (None, None) => Cell::new(Tone::Bad, "none"),
     };
     let number = |number: Option<u64>, show: fn(u64) -> String| number.map_or_else(|| "-".to_owned(), show);
-    // Some groups have neither.
+    // Some groups have no interface and no addresses.
     let shown = |text: String| if text.is_empty() { "-".to_owned() } else { text };
     vec![
         vip.name.to_string().into(),
@@ -172,29 +172,29 @@ fn vip_cells(vip: &VipStatus) -> Vec<Cell> {
 fn vip_notes(vip: &VipStatus) -> Vec<Cell> {
     let mut notes = Vec::new();
     if let Some(why) = vip.why_unheld.as_ref().filter(|_| vip.holder.is_none()) {
-        notes.push(Cell::new(Tone::Bad, format!("nobody: {}", clean(why))));
+        notes.push(Cell::new(Tone::Bad, format!("no active director: {}", clean(why))));
     }
     if vip.mode == VipMode::Fallback {
-        notes.push(Cell::new(Tone::Bad, "held by fallback, without a majority of the voters"));
+        notes.push(Cell::new(Tone::Bad, "fallback mode: held without quorum"));
     }
     if vip.holders.len() > 1 {
-        notes.push(Cell::new(Tone::Bad, format!("several nodes say that they hold it: {}", joined(&vip.holders))));
+        notes.push(Cell::new(Tone::Bad, format!("several nodes claim to be active: {}", joined(&vip.holders))));
     }
     notes.extend(vip.vrrp.as_ref().map(|vrrp| Cell::new(Tone::Faint, virtual_router(vrrp))));
     notes.extend(vip.less_fit.iter().map(|less| {
-        Cell::new(Tone::Warn, format!("{} is less fit to hold it ({} of 1000): {}", less.node, less.fitness, clean(&less.why)))
+        Cell::new(Tone::Warn, format!("{} is degraded (fitness {} of 1000): {}", less.node, less.fitness, clean(&less.why)))
     }));
     if !vip.in_place.is_empty() {
-        notes.push(Cell::new(Tone::Faint, format!("in place on {}", joined(&vip.in_place))));
+        notes.push(Cell::new(Tone::Faint, format!("configured on {}", joined(&vip.in_place))));
     }
     let missing = vip.missing.iter();
     notes.extend(
-        missing.map(|missing| Cell::new(Tone::Warn, format!("not in place on {}: {}", missing.node, clean(&missing.why)))),
+        missing.map(|missing| Cell::new(Tone::Warn, format!("not configured on {}: {}", missing.node, clean(&missing.why)))),
     );
     notes
 }
 
-/// Its routers, and how each stands.
+/// Describes a virtual router and the state of each participant.
 pub(super) fn virtual_router(vrrp: &VrrpStatus) -> String {
     let VrrpStatus { vrid, version, sync, routers, other_master } = vrrp;
     let state = |state| match state {
@@ -203,14 +203,15 @@ pub(super) fn virtual_router(vrrp: &VrrpStatus) -> String {
     };
     let routers =
         routers.iter().map(|router| format!("{} {} with priority {}", router.node, state(router.state), router.priority));
-    let other = other_master.map(|address| format!("{address}, no member of the cluster, MASTER"));
+    let other = other_master.map(|address| format!("{address} MASTER (not a cluster member)"));
     let all: Vec<String> = other.into_iter().chain(routers).collect();
-    let all = if all.is_empty() { "nobody takes part".to_owned() } else { all.join(", ") };
-    let together = sync.as_ref().map_or_else(String::new, |sync| format!(", together with all of {sync}"));
+    let all = if all.is_empty() { "no participants".to_owned() } else { all.join(", ") };
+    let together = sync.as_ref().map_or_else(String::new, |sync| format!(", sync group {sync}"));
     format!("VRRP version {version}, id {vrid}{together}: {all}")
 }
 
-/// Every service of a small cluster; of a large one the one that was asked for, or those with a server that is out.
+/// Renders all services of a small cluster. For a large one, renders the requested service or those
+/// with a server out of rotation.
 fn services(status: &Status, palette: Palette) -> Vec<String> {
     let PoolCounts { services, servers, servers_in } = status.counts;
     let is_large = servers > SHOWN_SERVERS;
@@ -227,8 +228,8 @@ fn services(status: &Status, palette: Palette) -> Vec<String> {
         lines.extend(service_lines(service, status, palette));
     }
     if is_large {
-        let more = if others > 0 { format!("; {others} more have servers that are out") } else { String::new() };
-        let text = format!("{services} with {servers} servers, {servers_in} of them in{more} (one: `status --service NAME`)");
+        let more = if others > 0 { format!("; {others} more have servers out") } else { String::new() };
+        let text = format!("{services} services, {servers_in} of {servers} servers in rotation{more} (see `status --service NAME`)");
         section(&mut lines, "SERVICES", texts(&[text], Tone::Plain, palette), palette);
     }
     lines
@@ -245,12 +246,12 @@ fn service_lines(service: &ServiceStatus, status: &Status, palette: Palette) -> 
     let some_have_own = servers.iter().any(|server| server.own_check.is_some());
     let check = match check {
         Some(check) => format!("check {}", clean(check)),
-        None if some_have_own => "no check but those of single servers: the others are taken as healthy".to_owned(),
-        None => "no check: every server is taken as healthy".to_owned(),
+        None if some_have_own => "no service-wide check: servers without their own are assumed healthy".to_owned(),
+        None => "no health check: all servers are assumed healthy".to_owned(),
     };
     lines.extend(note_lines(&Cell::new(Tone::Faint, check), INDENT, WIDTH, palette));
     let beside = servers.iter().all(|server| columns(&votes(server)) <= VOTES_COLUMN);
-    let mut headers = vec!["SERVER", "ADDRESS", "WEIGHT", "STATE", "VERDICT", "VIP"];
+    let mut headers = vec!["SERVER", "ADDRESS", "WEIGHT", "STATE", "HEALTH", "VIP"];
     if beside && (service.check.is_some() || some_have_own) {
         headers.push("VOTES");
     }
@@ -275,7 +276,7 @@ fn server_cells(server: &ServerStatus, beside: bool) -> Vec<Cell> {
     };
     let vip = match (server.agentless, server.in_place) {
         (true, _) => Cell::new(Tone::Faint, "agentless"),
-        (false, true) => "in place".into(),
+        (false, true) => "ready".into(),
         (false, false) => Cell::new(Tone::Warn, "missing"),
     };
     let mut cells = vec![
@@ -307,7 +308,7 @@ fn seen(seen: ObservationStatus) -> &'static str {
     }
 }
 
-/// The notes on a server that is not simply in and up.
+/// Returns the notes printed below a server's row.
 fn server_notes(server: &ServerStatus, beside: bool, status: &Status) -> Vec<Cell> {
     let mut notes = Vec::new();
     if !beside && !server.votes.is_empty() {
@@ -328,9 +329,9 @@ fn server_notes(server: &ServerStatus, beside: bool, status: &Status) -> Vec<Cel
     let differing =
         server.local.as_ref().filter(|local| local.state == ObservationStatus::Down && server.verdict != VerdictStatus::Down);
     if let Some(local) = differing {
-        notes.push(Cell::new(Tone::Warn, format!("{} itself does not reach it: {}", status.this, clean(&local.reason))));
+        notes.push(Cell::new(Tone::Warn, format!("{} cannot reach it: {}", status.this, clean(&local.reason))));
     }
-    // Its own vote says the same once more.
+    // Skip this node's vote, which would repeat the previous note.
     notes.extend(dissent(server, differing.map(|_| &status.this)));
     notes
 }
@@ -344,20 +345,20 @@ fn dissent(server: &ServerStatus, said: Option<&NodeName>) -> Vec<Cell> {
                 && Some(&vote.observer) != said
         })
         .collect();
-    // The server's own line has the reason already, unless the checkers differ.
+    // The server's row already has the reason, unless the checkers disagree.
     let is_unanimous = against.iter().all(|vote| vote.state == ObservationStatus::Down && vote.reason == against[0].reason);
     if server.verdict == VerdictStatus::Down && is_unanimous {
         return Vec::new();
     }
     let spell = |vote: &&VoteStatus| {
         let since = for_so_long(vote.age_ms);
-        let says = if vote.state == ObservationStatus::Unable { "cannot ask" } else { &format!("says {}", seen(vote.state)) };
-        let without = if vote.replaced && server.has_deciding_observers() { "; the others decide" } else { "" };
+        let says = if vote.state == ObservationStatus::Unable { "cannot run the check" } else { &format!("reports {}", seen(vote.state)) };
+        let without = if vote.replaced && server.has_deciding_observers() { "; not counted" } else { "" };
         Cell::new(Tone::Faint, format!("{} {says}{since}: {}{without}", vote.voter(), clean(&vote.reason)))
     };
     let mut notes: Vec<Cell> = against.iter().take(SPELT_OUT).map(spell).collect();
     if against.len() > SPELT_OUT {
-        notes.push(Cell::new(Tone::Faint, format!("… and {} more say so", against.len() - SPELT_OUT)));
+        notes.push(Cell::new(Tone::Faint, format!("… and {} more", against.len() - SPELT_OUT)));
     }
     notes
 }

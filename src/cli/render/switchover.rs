@@ -1,47 +1,48 @@
-//! What became of VIP groups that were moved, in words.
+//! Renders the result of a switchover.
 
 use crate::{
     api::{MovedConnections, MovedGroup},
     model::NodeName,
 };
 
-/// One line for each.
+/// Renders one line per moved group.
 pub(in crate::cli) fn moves(moves: &[MovedGroup]) -> String {
     moves.iter().map(moved).collect()
 }
 
 fn moved(MovedGroup { group, from, to, router, outage_us, confirmed_by, connections }: &MovedGroup) -> String {
     if to.as_ref() == Some(from) {
-        return format!("{group} is on {from} already\n");
+        return format!("{group} is already on {from}\n");
     }
     let outage = outage_us.map_or_else(
-        || format!("for how long nobody answered for it is not known: {from} has not heard it announced"),
-        |micros| format!("nobody answered for it for {}.{} ms, by what {from} heard", micros / 1000, micros % 1000 / 100),
+        || format!("ARP gap unknown ({from} saw no announcement)"),
+        |micros| format!("ARP gap {}.{} ms, measured on {from}", micros / 1000, micros % 1000 / 100),
     );
     let confirmed = match to.as_ref().filter(|to| !confirmed_by.contains(to)) {
-        Some(to) => format!("{to} has not said yet that it has it: see `lvs-agent status`"),
+        Some(to) => format!("{to} has not confirmed yet: see `lvs-agent status`"),
         None => format!("confirmed by {}", confirmed_by.iter().map(ToString::to_string).collect::<Vec<_>>().join(" and ")),
     };
     let carried = connections.zip(to.as_ref()).and_then(|(connections, to)| carried(connections, to));
     let carried = carried.map(|said| said + "; ").unwrap_or_default();
     let to = match (to, router) {
         (Some(to), _) => to.to_string(),
-        (None, Some(router)) => format!("{router}, no member of the cluster"),
-        (None, None) => "a VRRP router that is no member of the cluster".to_owned(),
+        (None, Some(router)) => format!("{router} (not a cluster member)"),
+        (None, None) => "a VRRP router outside the cluster".to_owned(),
     };
-    format!("{group} went from {from} to {to}: {outage}; {carried}{confirmed}\n")
+    format!("moved {group} from {from} to {to}: {outage}; {carried}{confirmed}\n")
 }
 
-/// `818 of 820 open connections are known to d2, and 3 were just being opened`; `None`: there were none.
+/// Renders `818 of 820 open connections synced to d2, and 3 still in handshake`, or `None` if there
+/// are no connections.
 pub(super) fn carried(MovedConnections { open, known, opening }: MovedConnections, to: &NodeName) -> Option<String> {
     let opened = match known {
         _ if open == 0 => None,
-        Some(known) => Some(format!("{known} of {open} open connections are known to {to}")),
+        Some(known) => Some(format!("{known} of {open} open connections synced to {to}")),
         None => {
             Some(format!("{open} open connections: a planned move keeps them, a failover resets them unless [ipvs.sync] is set"))
         }
     };
-    let opening = (opening > 0).then(|| format!("{opening} were just being opened"));
+    let opening = (opening > 0).then(|| format!("{opening} still in handshake"));
     let said = opened.into_iter().chain(opening).collect::<Vec<_>>().join(", and ");
     Some(said).filter(|said| !said.is_empty())
 }
@@ -51,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_move_tells_what_was_measured_and_who_confirms_it() {
+    fn move_shows_gap_and_confirmations() {
         let (d1, d2) = ("d1".parse().unwrap(), "d2".parse().unwrap());
         let seen = MovedGroup {
             group: "web".parse().unwrap(),
@@ -68,21 +69,21 @@ mod tests {
             MovedGroup { to: None, router: Some([10, 0, 0, 9].into()), confirmed_by: vec![seen.from.clone()], ..seen.clone() };
         assert_eq!(
             moves(&[seen, unseen, there, to_stranger]),
-            "web went from d1 to d2: nobody answered for it for 2.4 ms, by what d1 heard; confirmed by d1 and d2\n\
-             web went from d1 to d2: for how long nobody answered for it is not known: d1 has not heard it announced; d2 has not said yet that it has it: see `lvs-agent status`\n\
-             web is on d2 already\n\
-             web went from d1 to 10.0.0.9, no member of the cluster: nobody answered for it for 2.4 ms, by what d1 heard; confirmed by d1\n"
+            "moved web from d1 to d2: ARP gap 2.4 ms, measured on d1; confirmed by d1 and d2\n\
+             moved web from d1 to d2: ARP gap unknown (d1 saw no announcement); d2 has not confirmed yet: see `lvs-agent status`\n\
+             web is already on d2\n\
+             moved web from d1 to 10.0.0.9 (not a cluster member): ARP gap 2.4 ms, measured on d1; confirmed by d1\n"
         );
     }
 
     #[test]
-    fn open_connections_live_on_where_the_new_holder_knows_them() {
+    fn connection_counts_are_described() {
         let said = |open, known, opening| carried(MovedConnections { open, known, opening }, &"d2".parse().unwrap());
         assert_eq!(
             said(820, Some(818), 3).as_deref(),
-            Some("818 of 820 open connections are known to d2, and 3 were just being opened")
+            Some("818 of 820 open connections synced to d2, and 3 still in handshake")
         );
         assert!(said(820, None, 0).unwrap().starts_with("820 open connections: a planned move keeps them, a failover"));
-        assert_eq!([said(0, None, 0), said(0, Some(0), 2)], [None, Some("2 were just being opened".to_owned())]);
+        assert_eq!([said(0, None, 0), said(0, Some(0), 2)], [None, Some("2 still in handshake".to_owned())]);
     }
 }

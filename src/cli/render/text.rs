@@ -1,22 +1,18 @@
-//! Pieces of shown text: colours, clipping, wrapping, ages, dates.
+//! Text helpers: colours, clipping, wrapping, ages and dates.
 
 use crate::base::text::characters::is_unsafe;
 use time::OffsetDateTime;
 use unicode_width::UnicodeWidthStr;
 
-/// The tone of a text.
+/// The meaning of a piece of text, which determines its colour.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) enum Tone {
-    /// Nothing.
     #[default]
     Plain,
     /// A heading.
     Strong,
-    /// As it should be.
     Good,
-    /// To be looked at.
     Warn,
-    /// Not as it should be.
     Bad,
     /// Less important than the rest.
     Faint,
@@ -25,12 +21,11 @@ pub(super) enum Tone {
 /// Whether tones are shown as colours.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in crate::cli) struct Palette {
-    /// They are.
     pub(in crate::cli) colours: bool,
 }
 
 impl Palette {
-    /// The text in its tone's colour (ECMA-48 SGR).
+    /// Wraps `text` in the colour codes for `tone` (ECMA-48 SGR).
     pub(super) fn paint(self, tone: Tone, text: &str) -> String {
         let code = match tone {
             Tone::Plain => return text.to_owned(),
@@ -44,7 +39,8 @@ impl Palette {
     }
 }
 
-/// Text from users or other machines as one line that cannot move the cursor.
+/// Replaces control characters, so that untrusted text stays on one line and cannot move the
+/// cursor.
 pub(super) fn clean(text: &str) -> String {
     text.replace(is_unsafe, "?")
 }
@@ -54,7 +50,7 @@ pub(super) fn columns(text: &str) -> usize {
     text.width()
 }
 
-/// At most `width` columns of the text, with `…` for what is left off.
+/// Truncates `text` to `width` columns, ending it with `…`.
 pub(super) fn clip(text: &str, width: usize) -> String {
     if columns(text) <= width {
         return text.to_owned();
@@ -64,7 +60,7 @@ pub(super) fn clip(text: &str, width: usize) -> String {
     format!("{}…", &text[..end.unwrap_or(0)])
 }
 
-/// The words of the text in lines of at most `width` columns; a longer word is clipped.
+/// Wraps `text` to `width` columns. Longer words are clipped.
 pub(super) fn wrap(text: &str, width: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for word in text.split_whitespace() {
@@ -80,7 +76,7 @@ pub(super) fn wrap(text: &str, width: usize) -> Vec<String> {
     lines
 }
 
-/// A time span as people say it, with its two largest units.
+/// Formats a duration with its two largest units.
 pub(super) fn age(ms: u64) -> String {
     let seconds = ms / 1000;
     match seconds {
@@ -92,12 +88,12 @@ pub(super) fn age(ms: u64) -> String {
     }
 }
 
-/// ` for 2m 13s`, or nothing where that is not known.
+/// Formats ` for 2m 13s`, or nothing if the duration is unknown.
 pub(super) fn for_so_long(ms: Option<u64>) -> String {
     ms.map(|ms| format!(" for {}", age(ms))).unwrap_or_default()
 }
 
-/// A moment to the minute, for people: Unix seconds in UTC.
+/// Formats Unix seconds as a UTC time, to the minute.
 pub(super) fn date(unix_s: u64) -> String {
     match utc(unix_s) {
         Some(at) => format!("{} {:02}:{:02} UTC", day(unix_s), at.hour(), at.minute()),
@@ -105,7 +101,7 @@ pub(super) fn date(unix_s: u64) -> String {
     }
 }
 
-/// A moment to the day.
+/// Formats Unix seconds as a UTC date.
 pub(super) fn day(unix_s: u64) -> String {
     match utc(unix_s) {
         Some(at) => format!("{:04}-{:02}-{:02}", at.year(), u8::from(at.month()), at.day()),
@@ -113,7 +109,7 @@ pub(super) fn day(unix_s: u64) -> String {
     }
 }
 
-/// A moment to the millisecond, as RFC 3339 has it: Unix milliseconds in UTC.
+/// Formats Unix milliseconds as an RFC 3339 UTC timestamp.
 pub(super) fn moment(unix_ms: u64) -> String {
     match utc(unix_ms / 1000) {
         Some(at) => {
@@ -147,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_server_answered_cannot_move_the_cursor() {
+    fn clean_replaces_control_characters() {
         assert_eq!(clean("a\x1b[2Jb\nc\u{202e}é"), "a?[2Jb?c?é");
     }
 

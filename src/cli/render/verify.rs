@@ -1,4 +1,4 @@
-//! What `verify` has found, for people.
+//! Renders the results of `verify`.
 
 use super::{
     Palette,
@@ -7,13 +7,13 @@ use super::{
 use crate::verify::{Problem, Verification};
 use std::fmt::Write;
 
-/// Each problem with the machine that it is about, who has seen it, and what to do.
+/// Renders each problem with its machine, its fix and the nodes that found it.
 pub(in crate::cli) fn verification(found: &Verification, palette: Palette) -> String {
     let mut out = String::new();
     let join = |names: &mut dyn Iterator<Item = String>| names.collect::<Vec<_>>().join(", ");
     for Problem { finding, seen_by } in &found.problems {
         let on = palette.paint(Tone::Bad, &clean(&finding.on));
-        // Writing to a string does not fail.
+        // Writing to a string cannot fail.
         let _ = writeln!(out, "{on}: {}", clean(&finding.what));
         let _ = writeln!(out, "  fix: {}", clean(&finding.fix));
         if seen_by.iter().any(|node| node.as_str() != finding.on) {
@@ -21,18 +21,18 @@ pub(in crate::cli) fn verification(found: &Verification, palette: Palette) -> St
         }
     }
     for (node, left_out) in &found.left_out {
-        let _ = writeln!(out, "{node} has not asked {left_out} of the real servers: there are too many for one look");
+        let _ = writeln!(out, "{node} skipped {left_out} real servers: too many for one run");
     }
     for (service, why) in &found.unprobed {
         let _ = writeln!(out, "service {service} was not probed through its VIP: {}", clean(why));
     }
     let (checks, nodes) = (found.looked.values().sum::<usize>(), join(&mut found.looked.keys().map(ToString::to_string)));
     let result = match found.problems.len() {
-        0 => palette.paint(Tone::Good, "all is as it should be"),
+        0 => palette.paint(Tone::Good, "no problems"),
         1 => "1 problem".to_owned(),
         many => format!("{many} problems"),
     };
-    let _ = writeln!(out, "{result}: {checks} checks by {}", if nodes.is_empty() { "nobody" } else { &nodes });
+    let _ = writeln!(out, "{result}: {checks} checks by {}", if nodes.is_empty() { "no node" } else { &nodes });
     out
 }
 
@@ -42,19 +42,19 @@ mod tests {
     use crate::{rules::fixture::name, verify::Finding};
 
     #[test]
-    fn a_problem_is_told_with_its_fix_and_its_witnesses() {
+    fn problem_shows_fix_and_reporting_nodes() {
         let finding = Finding { on: "r1".to_owned(), what: "it is silent".to_owned(), fix: "wake it".to_owned() };
         let problems = vec![Problem { finding, seen_by: [name("d1"), name("d2")].into() }];
         let looked = [(name("d1"), 4), (name("d2"), 5)].into();
         let unprobed = [(name("dns"), "it is off".to_owned())].into();
         let plain = Palette { colours: false };
         let told = verification(&Verification { looked, problems, left_out: [(name("d1"), 3)].into(), unprobed }, plain);
-        let left_out = "d1 has not asked 3 of the real servers: there are too many for one look\nservice dns was not probed through its VIP: it is off";
+        let left_out = "d1 skipped 3 real servers: too many for one run\nservice dns was not probed through its VIP: it is off";
         assert_eq!(
             told,
             format!("r1: it is silent\n  fix: wake it\n  seen by d1, d2\n{left_out}\n1 problem: 9 checks by d1, d2\n")
         );
         let well = Verification { looked: [(name("d1"), 4)].into(), ..Verification::default() };
-        assert_eq!(verification(&well, plain), "all is as it should be: 4 checks by d1\n");
+        assert_eq!(verification(&well, plain), "no problems: 4 checks by d1\n");
     }
 }

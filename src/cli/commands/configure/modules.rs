@@ -1,4 +1,5 @@
-//! The kernel modules that a node needs and the agent may not load: loaded now, and at each boot by modules-load.d(5).
+//! Loads the kernel modules that a node needs, now and at every boot through modules-load.d(5). The
+//! agent itself is not allowed to load modules.
 
 use crate::{
     base::{errors::with_sources, io::durable},
@@ -9,18 +10,18 @@ use std::{
     process::{Command, Stdio},
 };
 
-/// What systemd-modules-load reads at boot. The package's purge removes it.
+/// Read by systemd-modules-load at boot. Purging the package removes it.
 const FILE: &str = "/etc/modules-load.d/lvs-agent.conf";
-const TEXT: &str = "# Written by `lvs-agent configure`: this node is one of a Linux Virtual Server cluster.\n";
-/// Is there once ip_vs is loaded, or built in.
+const TEXT: &str = "# Written by `lvs-agent configure`: modules for a Linux Virtual Server node.\n";
+/// Exists once ip_vs is loaded or built in.
 const LOADED: &str = "/proc/net/ip_vs";
 /// Real servers need fou for GUE, and the others for the return path of NAT. Loading `nft_ct`
 /// does not turn connection tracking on.
 const OF_REAL_SERVERS: [&str; 3] = ["fou", "nf_tables", "nft_ct"];
 
-/// Has them loaded. Returns a message if that fails on a director: the kernel may still load ip_vs
-/// when the agent asks for IPVS. `plan` and `status` report a real server's missing modules once a
-/// service needs them.
+/// Loads the modules. Returns a warning if that fails on a director, where the kernel may still
+/// autoload ip_vs later. `plan` and `status` report a real server's missing modules once a service
+/// needs them.
 pub(super) fn load(roles: &Roles) -> Option<String> {
     let directs = roles.has(Role::Director);
     let serving = OF_REAL_SERVERS.into_iter().filter(|module| roles.has(Role::RealServer) && modprobe(module).is_ok());
@@ -29,22 +30,21 @@ pub(super) fn load(roles: &Roles) -> Option<String> {
         return None;
     }
     if let Err(error) = durable::write_for_all(Path::new(FILE), [TEXT, &names].concat().as_bytes()) {
-        return Some(format!("cannot write {FILE}, by which kernel modules are loaded at boot: {}", with_sources(&error)));
+        return Some(format!("cannot write {FILE}, which loads the kernel modules at boot: {}", with_sources(&error)));
     }
     if !directs || Path::new(LOADED).exists() {
         return None;
     }
     let failed = modprobe("ip_vs").err();
-    failed.map(|why| format!("`modprobe ip_vs` fails, and without it this director forwards nothing: {why}"))
+    failed.map(|why| format!("`modprobe ip_vs` failed, so this director cannot forward traffic: {why}"))
 }
 
-/// `Err` says why it is not loaded.
 fn modprobe(module: &str) -> Result<(), String> {
     match Command::new("modprobe").args(["--", module]).stdin(Stdio::null()).output() {
         Ok(output) if output.status.success() => Ok(()),
         Ok(output) => {
             let said = String::from_utf8_lossy(&output.stderr);
-            Err(said.trim().lines().next().unwrap_or("it does not say why").to_owned())
+            Err(said.trim().lines().next().unwrap_or("no error message").to_owned())
         }
         Err(error) => Err(error.to_string()),
     }

@@ -1,4 +1,4 @@
-//! The service lvs-agent under systemd: enabled, started or restarted, and waited for until its agent answers.
+//! Enables and starts lvs-agent.service, then waits for the agent to respond.
 
 use super::super::systemctl::{self, UNIT, property};
 use crate::{
@@ -9,19 +9,20 @@ use crate::{
 use std::{path::Path, time::Duration};
 use tokio::time::{Instant, sleep};
 
-/// Is there where systemd is the machine's init (sd_booted(3)).
+/// Exists if systemd is the init system (sd_booted(3)).
 const BOOTED: &str = "/run/systemd/system";
-/// systemctl waits for the unit to be ready: 15 s to stop and 30 s to start at most, as the unit says.
+/// systemctl blocks until the unit is ready. The unit allows 15 s to stop and 30 s to start.
 const SYSTEMCTL_LIMIT: Duration = Duration::from_secs(60);
-/// The worker, which answers, is there a moment after the guard, which is the service.
+/// The worker, which serves the API, starts shortly after the guard, which is the service.
 const ANSWER_LIMIT: Duration = Duration::from_secs(20);
-/// A node that cannot start may be just about to.
+/// A node that reports that it cannot start may only need a moment more.
 const START_LIMIT: Duration = Duration::from_secs(3);
 const POLL: Duration = Duration::from_millis(100);
 
-/// Enables the service and has it run; restarts it if it runs and its file has changed. Returns why its node has not started, if it has not.
+/// Enables and starts the service, or restarts it if its configuration has `changed`. Also returns
+/// the reason why the node cannot start, if any.
 ///
-/// `unit_reads_it`: the file is the one that the unit's agent reads.
+/// `is_default_path` is true if the file written is the one that the unit reads.
 pub(super) async fn take_up(
     client: &Client,
     unit_reads_it: bool,
@@ -36,8 +37,8 @@ pub(super) async fn take_up(
         "not-found" => return Ok((ServiceOutcome::NotInstalled, None)),
         "loaded" if !unit_reads_it => return Ok((ServiceOutcome::OtherFile, None)),
         "loaded" => {}
-        "masked" => return Err(failed(format!("{UNIT} is masked: `systemctl unmask {UNIT}`, and run this again"))),
-        state => return Err(with_status(format!("systemd cannot use {UNIT} ({state})")).await),
+        "masked" => return Err(failed(format!("{UNIT} is masked: run `systemctl unmask {UNIT}` and try again"))),
+        state => return Err(with_status(format!("systemd cannot load {UNIT} ({state})")).await),
     }
     done(&["enable", UNIT]).await?;
     let outcome = match (unit.runs(), changed || unit.active != "active") {
@@ -51,21 +52,21 @@ pub(super) async fn take_up(
             done(&["start", UNIT]).await?;
         }
         ServiceOutcome::Restarted => {
-            progress.step("restarting lvs-agent: it gives its VIPs to other directors first");
+            progress.step("restarting lvs-agent; it hands its VIPs over first");
             done(&["restart", UNIT]).await?;
         }
         _ => {}
     }
-    progress.step("waiting until the agent answers");
+    progress.step("waiting for the agent to respond");
     Ok((outcome, answered(client).await?))
 }
 
-/// Whether systemd is this machine's init.
+/// Returns true if systemd is the init system.
 pub(super) fn is_systemds() -> bool {
     Path::new(BOOTED).is_dir()
 }
 
-/// What systemd knows of the unit.
+/// The unit's `LoadState` and `ActiveState`.
 struct Unit {
     load: String,
     active: String,
@@ -78,13 +79,13 @@ impl Unit {
         Ok(Self { load: value("LoadState"), active: value("ActiveState") })
     }
 
-    /// Whether it runs, or is about to.
+    /// Returns true if the unit is running or in transition.
     fn runs(&self) -> bool {
         ["active", "activating", "reloading", "deactivating"].contains(&self.active.as_str())
     }
 }
 
-/// Waits until the agent answers; returns why its node has not started, if that lasts.
+/// Waits for the agent to respond. Returns the reason if its node still cannot start.
 async fn answered(client: &Client) -> Result<Option<String>, CommandFailure> {
     let begun = Instant::now();
     loop {
@@ -93,7 +94,7 @@ async fn answered(client: &Client) -> Result<Option<String>, CommandFailure> {
             Ok(status) if status.not_started.is_none() || waited >= START_LIMIT => return Ok(status.not_started),
             Ok(_) => {}
             Err(error @ (ClientError::NotReachable { .. } | ClientError::NoAnswer(_))) if waited >= ANSWER_LIMIT => {
-                let line = format!("the service runs, but its agent has not answered within {} s", ANSWER_LIMIT.as_secs());
+                let line = format!("the service is running, but the agent did not respond within {} s", ANSWER_LIMIT.as_secs());
                 let mut failure = with_status(format!("{line}: {}", with_sources(&error))).await;
                 failure.exit = Exit::NotReachable;
                 return Err(failure);
@@ -105,7 +106,7 @@ async fn answered(client: &Client) -> Result<Option<String>, CommandFailure> {
     }
 }
 
-/// Runs systemctl to its end, which has to be a good one, and returns what it said.
+/// Runs systemctl and returns its stdout. A failure includes the unit's status.
 async fn done(words: &[&str]) -> Result<String, CommandFailure> {
     match systemctl::done(words, SYSTEMCTL_LIMIT).await {
         Ok(said) => Ok(said),
@@ -117,12 +118,12 @@ fn failed(line: String) -> CommandFailure {
     CommandFailure::new(Exit::Failed, line)
 }
 
-/// A failure with what `systemctl status` says, which has the last lines of the log, too.
+/// Builds a failure that includes `systemctl status`, and with it the last log lines.
 async fn with_status(line: String) -> CommandFailure {
     let mut failure = failed(line);
     if let Ok(output) = systemctl::run(&["status", UNIT, "--full", "--lines=10"], SYSTEMCTL_LIMIT).await {
         failure.lines.extend(String::from_utf8_lossy(&output.stdout).lines().map(|line| format!("  {line}")));
     }
-    failure.lines.push(format!("`journalctl -u {UNIT} -n 50` says more"));
+    failure.lines.push(format!("for details, run `journalctl -u {UNIT} -n 50`"));
     failure
 }

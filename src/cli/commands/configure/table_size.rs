@@ -20,7 +20,7 @@ pub(super) fn configure() -> Option<String> {
          # The IPVS connection table has 2^{PARAMETER} buckets.\n\
          options ip_vs {PARAMETER}={bits}\n"
     );
-    // If the folder cannot be made, the write reports it.
+    // If the directory cannot be created, the write below reports it.
     let _ = path.parent().map(fs::create_dir_all);
     if let Err(error) = durable::write_for_all(path, text.as_bytes()) {
         return Some(format!("the IPVS connection table keeps its default size: {}", with_sources(&error)));

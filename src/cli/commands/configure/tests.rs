@@ -1,4 +1,4 @@
-//! What `configure` does to a file on disk, without a service.
+//! Tests of how `configure` handles agent.toml, without systemd.
 
 use super::*;
 use crate::{
@@ -11,7 +11,7 @@ use crate::{
 use clap::Parser;
 use std::{fs, os::unix::fs::PermissionsExt};
 
-/// A folder of its own, removed at the end.
+/// A temporary directory, removed on drop.
 struct Place(SocketDir);
 
 impl Place {
@@ -33,7 +33,7 @@ impl Place {
         fs::write(self.file(), text).unwrap();
     }
 
-    /// The names of former files.
+    /// Returns the paths of backup files.
     fn kept(&self) -> Vec<PathBuf> {
         let entries = fs::read_dir(self.file().parent().unwrap()).unwrap().map(|entry| entry.unwrap().path());
         entries.filter(|path| path.to_string_lossy().contains(".bak-")).collect()
@@ -58,25 +58,25 @@ fn identity(name: &str) -> NodeIdentity {
 }
 
 #[tokio::test]
-async fn a_file_is_written_once_and_kept_when_it_changes() {
+async fn file_is_written_once_and_backed_up_on_change() {
     let place = Place::new("written");
     place.put(TEMPLATE);
     assert_eq!(place.configure("--roles director --address 192.0.2.11 --dry-run").await, Ok(Exit::Ok));
-    assert_eq!(place.text(), TEMPLATE, "nothing is changed to show what would be");
+    assert_eq!(place.text(), TEMPLATE, "a dry run changes nothing");
     assert_eq!(place.configure("--roles director --address 192.0.2.11 --interface eth7").await, Ok(Exit::Ok));
     let first = place.text();
     let config = load_agent(&place.file()).unwrap();
     assert_eq!((config.address.to_string().as_str(), config.interface.as_deref()), ("192.0.2.11:7400", Some("eth7")));
     assert_eq!(fs::metadata(place.file()).unwrap().permissions().mode() & 0o777, 0o644);
     assert_eq!(place.configure("--roles director --address 192.0.2.11").await, Ok(Exit::Ok));
-    assert_eq!((place.text(), place.kept().len()), (first.clone(), 0), "it says all of that; of the template nothing is kept");
+    assert_eq!((place.text(), place.kept().len()), (first.clone(), 0), "the file is up to date, and the template is not backed up");
     assert_eq!(place.configure("--roles real-server --address 192.0.2.11 --interface eth7").await, Ok(Exit::Ok));
-    assert_eq!(load_agent(&place.file()).unwrap().interface, None, "it means nothing on a real server");
+    assert_eq!(load_agent(&place.file()).unwrap().interface, None, "real servers have no `interface`");
     assert_eq!(place.kept().iter().map(|path| fs::read_to_string(path).unwrap()).collect::<Vec<_>>(), [first]);
 }
 
 #[tokio::test]
-async fn a_file_that_was_edited_is_replaced_only_by_force() {
+async fn edited_file_is_replaced_only_with_force() {
     let place = Place::new("edited");
     let mine = "node = \"d1\"\nroles = [\"director\"]\naddress = \"192.0.2.11\"\nlog = \"debug\"\n";
     place.put(mine);
@@ -86,7 +86,7 @@ async fn a_file_that_was_edited_is_replaced_only_by_force() {
         refused.lines.iter().any(|line| line == "  zone = \"z1\"") && refused.lines.last().unwrap().contains("--force"),
         "{refused:?}"
     );
-    assert_eq!(place.configure("--roles director --address 192.0.2.11").await, Ok(Exit::Ok), "it says so already");
+    assert_eq!(place.configure("--roles director --address 192.0.2.11").await, Ok(Exit::Ok), "the file is up to date");
     assert_eq!((place.text().as_str(), place.kept().len()), (mine, 0));
     assert_eq!(place.configure("--roles director --address 192.0.2.11 --zone z1 --force").await, Ok(Exit::Ok));
     assert!(place.text().contains("\nzone = \"z1\"\n") && !place.text().contains("debug"));
@@ -94,7 +94,7 @@ async fn a_file_that_was_edited_is_replaced_only_by_force() {
 }
 
 #[tokio::test]
-async fn a_link_is_followed_and_a_missing_folder_made() {
+async fn symlink_is_followed_and_directory_created() {
     let place = Place::new("link");
     let far = place.file().with_file_name("folder").join("real.toml");
     fs::create_dir(far.parent().unwrap()).unwrap();
@@ -113,7 +113,7 @@ async fn a_link_is_followed_and_a_missing_folder_made() {
 }
 
 #[tokio::test]
-async fn a_member_keeps_its_name_and_hears_what_a_change_means() {
+async fn member_keeps_its_name_and_is_warned_of_changes() {
     let place = Place::new("member");
     let data = place.file().with_file_name("data");
     fs::create_dir(&data).unwrap();
@@ -122,7 +122,7 @@ async fn a_member_keeps_its_name_and_hears_what_a_change_means() {
     place.put(&format!("node = \"d1\"\nroles = [\"director\"]\naddress = \"192.0.2.11\"\ndata_dir = \"{}\"\n", data.display()));
     let refused = place.configure("--roles director --address 192.0.2.11").await.unwrap_err();
     assert_eq!(refused.exit, Exit::Refused);
-    assert!(refused.lines[0].contains("say --node d9"), "{refused:?}");
+    assert!(refused.lines[0].contains("pass --node d9"), "{refused:?}");
 
     identity("d1").save(&data).unwrap();
     let former = FormerFile::read(&place.file()).unwrap().config.unwrap();
@@ -132,18 +132,18 @@ async fn a_member_keeps_its_name_and_hears_what_a_change_means() {
     let CliCommand::Configure(how) = &args.command else { panic!("{args:?}") };
     let mut warnings = Vec::new();
     assert_eq!(member(how, &moved, Some(&former), &mut warnings), Ok(Some("0123456789abcdef".to_owned())));
-    assert_eq!(warnings, ["d1 tells its cluster 0123456789abcdef at its start that it has moved from 192.0.2.11 to 192.0.2.12"]);
+    assert_eq!(warnings, ["at its next start, d1 will notify cluster 0123456789abcdef of its move from 192.0.2.11 to 192.0.2.12"]);
     let other = AgentConfig {
         roles: "witness".parse::<Role>().map(|role| crate::model::Roles::new([role]).unwrap()).unwrap(),
         ..former.clone()
     };
     warnings.clear();
     member(how, &other, Some(&former), &mut warnings).unwrap();
-    assert!(warnings.len() == 1 && warnings[0].contains("`lvs-agent node rename-roles d1 --roles witness`"), "{warnings:?}");
+    assert!(warnings.len() == 1 && warnings[0].contains("`lvs-agent node set-roles d1 --roles witness`"), "{warnings:?}");
 }
 
 #[test]
-fn a_member_without_node_key_keeps_the_name_it_joined_with() {
+fn member_without_node_key_keeps_its_name() {
     let place = Place::new("renamed-host");
     let data = place.file().with_file_name("data");
     fs::create_dir(&data).unwrap();

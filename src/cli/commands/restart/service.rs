@@ -1,20 +1,20 @@
-//! The service manager: whether it is what runs this node's guard, and a restart by it.
+//! Checks whether systemd manages this node's guard, and restarts it.
 
 use super::super::systemctl::{self, UNIT};
 use crate::guard;
 use std::{path::Path, time::Duration};
 
-/// Questions are answered at once.
+/// Timeout for `systemctl show`.
 const ANSWER: Duration = Duration::from_secs(10);
-/// Longer than stopping and starting may take by the unit file.
+/// Longer than the unit's stop and start timeouts combined.
 const RESTART: Duration = Duration::from_secs(90);
 
-/// Whether systemd runs the guard that has this data directory.
+/// Checks that systemd's main process is the guard that owns `data_dir`.
 ///
 /// # Errors
-/// Why it is not known to, in words.
+/// The reason why that could not be confirmed.
 pub(super) async fn runs_the_guard(data_dir: &Path) -> Result<(), String> {
-    let Some(guard) = guard::lock_holder(data_dir) else { return Err("it is not known which process is its guard".to_owned()) };
+    let Some(guard) = guard::lock_holder(data_dir) else { return Err("the guard's process ID is unknown".to_owned()) };
     let shown = systemctl::done(&["show", UNIT, "--property=ActiveState,MainPID"], ANSWER).await?;
     judge(guard, &shown)
 }
@@ -28,10 +28,10 @@ fn judge(guard: u32, shown: &str) -> Result<(), String> {
     }
 }
 
-/// Has systemd restart it; returns when it is ready again.
+/// Restarts the unit and waits until it is ready.
 ///
 /// # Errors
-/// What systemctl said.
+/// systemctl's error message.
 pub(super) async fn restart() -> Result<(), String> {
     systemctl::done(&["restart", UNIT], RESTART).await.map(drop)
 }
@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_guard_itself_counts_as_run_by_systemd() {
+    fn main_pid_must_be_the_guard() {
         assert_eq!(judge(7, "MainPID=7\nActiveState=active\n"), Ok(()));
         for (shown, said) in [
             ("MainPID=8\nActiveState=active\n", "the guard is process 7, but systemd's lvs-agent.service is process 8"),

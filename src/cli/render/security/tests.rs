@@ -1,4 +1,4 @@
-//! What the commands about tokens, members and identities show, as snapshots, and that it fits 100 columns.
+//! Snapshot and width tests for tokens, members and identities.
 
 use super::*;
 use crate::{
@@ -78,13 +78,13 @@ fn members_are_listed_with_why_they_vote() {
 }
 
 #[test]
-fn who_is_kept_out_is_named_with_what_lets_it_in() {
+fn barred_names_are_listed_with_the_fix() {
     let mut status = sample::status();
     assert_eq!(barred(&status), "");
     let names = (0..30).map(|n| format!("web{n}").parse().unwrap());
     status.cluster.as_mut().unwrap().security.barred = names.collect();
     let text = barred(&status);
     fits(&text);
-    assert!(text.starts_with("removed, and kept out until `lvs-agent node allow NAME`: web0, web1"), "{text}");
+    assert!(text.starts_with("removed and barred until `lvs-agent node allow NAME`: web0, web1"), "{text}");
     assert!(text.contains("web29"), "{text}");
 }

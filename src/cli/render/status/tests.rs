@@ -1,4 +1,4 @@
-//! What `status` shows, as snapshots, and that it fits 100 columns.
+//! Snapshot and width tests for `status`.
 
 use super::*;
 use crate::api::status::sample;
@@ -33,7 +33,7 @@ fn zones_and_a_rotation_are_shown_where_there_are_any() {
     sample.vips.clear();
     insta::assert_snapshot!(status(&sample, true, PLAIN));
     sample.cluster.as_mut().unwrap().security.authority = None;
-    assert!(status(&sample, true, PLAIN).contains("certificates from your own ca"));
+    assert!(status(&sample, true, PLAIN).contains("external CA"));
 }
 
 #[test]
@@ -51,42 +51,42 @@ fn colours_change_no_text() {
 }
 
 #[test]
-fn a_node_outside_a_cluster_is_told_what_to_do() {
+fn status_outside_a_cluster_gives_the_next_step() {
     let text = status(&Status::outside("d9".parse().unwrap()), true, PLAIN);
     let expected = format!(
-        "UNKNOWN: not in a cluster\nno cluster, as d9 knows it, lvs-agent {}\n\nPROBLEMS\n  warning: not in a cluster: run `lvs-agent init`, or `lvs-agent join SEED --token TOKEN`\n",
+        "UNKNOWN: not in a cluster\nno cluster, as seen by d9, lvs-agent {}\n\nPROBLEMS\n  warning: not in a cluster: run `lvs-agent init`, or `lvs-agent join SEED --token TOKEN`\n",
         crate::base::build::version()
     );
     assert_eq!(text, expected);
 }
 
 #[test]
-fn a_node_whose_member_cannot_start_is_not_taken_for_one_without_a_cluster() {
+fn failed_start_differs_from_no_cluster() {
     let why = crate::api::AdminError::NotStarted("set `node = \"d1\"` in agent.toml".to_owned());
     let text = status(&Status::without_member("d9".parse().unwrap(), &why), true, PLAIN);
     let expected = format!(
-        "UNKNOWN: this node has not started: set `node = \"d1\"` in agent.toml\nNOT STARTED, as d9 knows it, lvs-agent {}\n\nPROBLEMS\n  critical: this node has not started: set `node = \"d1\"` in agent.toml: the agent retries; see\n    `journalctl -u lvs-agent`\n",
+        "UNKNOWN: this node has not started: set `node = \"d1\"` in agent.toml\nNOT STARTED, as seen by d9, lvs-agent {}\n\nPROBLEMS\n  critical: this node has not started: set `node = \"d1\"` in agent.toml: the agent keeps retrying;\n    see `journalctl -u lvs-agent`\n",
         crate::base::build::version()
     );
     assert_eq!(text, expected);
 }
 
 #[test]
-fn a_lost_quorum_and_a_vip_without_or_with_two_holders_stand_out() {
+fn lost_quorum_and_vip_conflicts_stand_out() {
     let mut sample = sample::status();
     let cluster = sample.cluster.as_mut().unwrap();
     (cluster.quorum, cluster.leader) = (false, None);
     let vip = &mut sample.vips[0];
     (vip.holder, vip.epoch, vip.held_ms) = (None, None, None);
     vip.holders = ["d1", "d2"].map(|name| name.parse().unwrap()).to_vec();
-    vip.why_unheld = Some("d1: no interface eth9; d2: not heard".to_owned());
+    vip.why_unheld = Some("d1: no interface eth9; d2: unreachable".to_owned());
     let text = status(&sample, true, PLAIN);
     for part in [
         "NO QUORUM",
         "leader none",
-        "web  nobody",
-        "nobody: d1: no interface eth9; d2: not heard",
-        "several nodes say that they hold it: d1, d2",
+        "web  none",
+        "no active director: d1: no interface eth9; d2: unreachable",
+        "several nodes claim to be active: d1, d2",
     ] {
         assert!(text.contains(part), "{part} is missing in\n{text}");
     }
@@ -101,7 +101,7 @@ fn a_probe_result_cannot_move_the_cursor() {
 }
 
 #[test]
-fn of_many_servers_those_that_are_out_are_shown_and_all_are_counted() {
+fn large_cluster_shows_only_affected_services() {
     let mut sample = sample::status();
     sample.counts = PoolCounts { services: 65536, servers: 262_144, servers_in: 262_140 };
     let mut well = sample.services[0].clone();
@@ -115,9 +115,9 @@ fn of_many_servers_those_that_are_out_are_shown_and_all_are_counted() {
     let text = status(&sample, true, PLAIN);
     let shown: Vec<&str> = text.lines().filter(|line| line.starts_with("SERVICE")).collect();
     assert_eq!(shown, ["SERVICE http: tcp port 80 on web (10.0.0.100), wlc, dr", "SERVICES"]);
-    let summary = "  65536 with 262144 servers, 262140 of them in; 1 more have servers that are out";
+    let summary = "  65536 services, 262140 of 262144 servers in rotation; 1 more have servers out";
     assert!(text.contains(summary), "{text}");
-    // One that was asked for is shown, however it is.
+    // A requested service is shown even if it is healthy.
     sample.services = vec![well];
     assert!(status(&sample, true, PLAIN).contains("SERVICE well: "));
 }
