@@ -1,10 +1,10 @@
-//! What of a kernel's IPVS is the cluster's. Pure.
+//! The IPVS services that belong to the cluster. No I/O.
 
 use crate::{kernel::ServiceKey, model::Listener, rules::RuleSet};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, net::IpAddr};
 
-/// Services on these addresses and of these marks are the cluster's, whoever made them.
+/// Services on these addresses or marks belong to the cluster, regardless of who created them.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Claims {
     /// Addresses of VIP groups.
@@ -15,7 +15,7 @@ pub struct Claims {
 }
 
 impl Claims {
-    /// What these rules lay claim to.
+    /// The VIPs and marks in a configuration.
     pub fn of(rules: &RuleSet) -> Self {
         let marks = rules.services.values().filter_map(|service| match service.listener {
             Listener::Mark(mark) => Some(mark),
@@ -24,7 +24,7 @@ impl Claims {
         Self { vips: rules.vips.values().flat_map(|group| &group.addresses).copied().collect(), marks: marks.collect() }
     }
 
-    /// Whether a service is the cluster's.
+    /// Returns true if the service belongs to the cluster.
     pub fn has(&self, key: &ServiceKey) -> bool {
         match key {
             ServiceKey::Address { address, .. } => self.vips.contains(address),
@@ -32,12 +32,11 @@ impl Claims {
         }
     }
 
-    /// These and the others.
     pub fn with(&self, others: &Self) -> Self {
         Self { vips: &self.vips | &others.vips, marks: &self.marks | &others.marks }
     }
 
-    /// Those for which there is a reason.
+    /// Keeps the VIPs and marks that match the predicates.
     pub fn retain(&mut self, vip: impl FnMut(&IpAddr) -> bool, mark: impl FnMut(&u32) -> bool) {
         self.vips.retain(vip);
         self.marks.retain(mark);

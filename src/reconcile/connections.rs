@@ -1,4 +1,4 @@
-//! Counts the connections that directors have to single real servers, from what their IPVS says. Pure.
+//! Counts the connections to individual real servers from the directors' IPVS listings. No I/O.
 
 use super::desired::{dest_key, service_keys};
 use crate::{
@@ -11,18 +11,18 @@ use crate::{
 };
 use std::collections::BTreeMap;
 
-/// The connections to one real server of one service, on all directors together.
+/// The connections to one real server of one service, across all directors.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ServerConnections {
-    /// Those that may be in use.
+    /// Connections that may be in use.
     pub open: u64,
-    /// Clients that persistence brings back.
+    /// Persistence templates.
     pub persistent: u64,
-    /// A director still gives it new connections.
+    /// True if any director still sends it new connections.
     pub takes_new: bool,
 }
 
-/// The connections to each of the targets that is in the rules. `tables`: one of each director.
+/// Counts connections for each target that exists. `tables` has one listing per director.
 pub fn connections<'a>(state: &ClusterState, targets: &[Target], tables: &'a [Listing]) -> BTreeMap<Target, ServerConnections> {
     let by_key = |table: &'a Listing| -> BTreeMap<ServiceKey, &'a ListedService> {
         table.services.iter().map(|service| (service.key, service)).collect()
@@ -45,14 +45,15 @@ pub fn connections<'a>(state: &ClusterState, targets: &[Target], tables: &'a [Li
     targets.iter().filter_map(count).collect()
 }
 
-/// What the directors have of one destination. Where they tell each other of connections, each of them has all.
+/// Combines the directors' counts. With connection sync each director has all connections, so take
+/// the maximum.
 fn together(state: &ClusterState, each: impl Iterator<Item = u64>) -> u64 {
     if state.rules.ipvs.sync.is_some() { each.max().unwrap_or_default() } else { each.sum() }
 }
 
-/// The connections to a destination that may be in use. IPVS has every UDP flow among the inactive ones (`ip_vs_bind_dest` in
-/// `net/netfilter/ipvs/ip_vs_conn.c`). By mark there may be UDP as well, and a closed TCP connection that counts for two minutes more is the lesser evil
-/// than a flow that is cut.
+/// The connections to a destination that may be in use. IPVS counts every UDP flow as inactive
+/// (`ip_vs_bind_dest` in `net/netfilter/ipvs/ip_vs_conn.c`). A mark service may carry UDP too, and
+/// waiting two minutes for a closed TCP connection is better than cutting a flow.
 fn open(key: &ServiceKey, dest: &ListedDest) -> u64 {
     let inactive = match key {
         ServiceKey::Address { protocol: Protocol::Tcp | Protocol::Sctp, .. } => 0,
@@ -89,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn connections_of_one_server_are_summed_over_directors_and_those_of_others_are_not() {
+    fn sums_one_servers_connections_across_directors() {
         let tables = [table(http(), 0, [3, 50]), table(http(), 0, [1, 50]), table(service_key(81), 1, [9, 9])];
         let count = |tables: &[Listing]| connections(&cluster(), &[target("r1"), target("r9")], tables);
         let summed = ServerConnections { open: 4, persistent: 2, takes_new: false };
@@ -98,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn connections_of_which_directors_tell_each_other_count_once() {
+    fn synced_connections_count_once() {
         let mut state = cluster();
         state.rules.ipvs.sync = Some(ConnectionSync::default());
         let counted = connections(&state, &[target("r1")], &[table(http(), 0, [3, 50]), table(http(), 0, [1, 50])]);
@@ -106,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn what_ipvs_calls_inactive_counts_where_it_may_be_a_udp_flow() {
+    fn inactive_entries_count_for_udp_and_marks() {
         let table = table(http(), 0, [3, 0]);
         let of = |key: &ServiceKey| open(key, &table.services[0].dests[0]);
         let by = |protocol| of(&ServiceKey::Address { protocol, address: vip(), port: 80 });

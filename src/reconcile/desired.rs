@@ -1,4 +1,4 @@
-//! Computes what this node's kernel should have, from the replicated state and from what is known of the servers. Pure.
+//! Computes the desired kernel state from the replicated state and server health. No I/O.
 
 use super::{
     ReconcileInputs,
@@ -42,21 +42,20 @@ pub use directors::DirectorsDecisions;
 pub use known::KnownServices;
 pub use serving::Needs;
 
-/// For each VIP group whether it is ready on a real server: on `lo`, with ARP silenced. `Err` says why not.
+/// Whether each VIP group is ready on a real server: on `lo`, with ARP suppressed. `Err` gives the
+/// reason.
 pub type VipsReady = BTreeMap<VipName, Result<(), String>>;
 
-/// What the decision depends on.
+/// The inputs for computing the desired state.
 struct DesiredInput<'a> {
-    /// All that is said of it in [`ReconcileInputs`].
     inputs: &'a ReconcileInputs,
-    /// Which servers have come back a short while ago.
+    /// Servers that recovered recently.
     slow_start: &'a SlowStart,
-    /// The present.
     now: BootInstant,
-    /// What the kernel has. Where something is unknown, a server that is in stays in and one that is out stays out, so that an agent that restarts
-    /// changes nothing.
+    /// The current kernel state. While a server's state is unknown it stays in or out as it is, so
+    /// that restarting the agent changes nothing.
     observed: &'a KernelState,
-    /// Whether it was asked which services the kernel has.
+    /// Set when the computation has read the kernel's services.
     rests_on_kernel: Cell<bool>,
 }
 
@@ -69,35 +68,36 @@ impl Deref for DesiredInput<'_> {
 }
 
 impl<'a> DesiredInput<'a> {
-    /// What the kernel has of a service. What rests on it is decided anew each time.
+    /// Looks up a service in the kernel. A result that depends on it is not cached.
     fn in_kernel(&self, key: &ServiceKey) -> Option<&IpvsService> {
         self.rests_on_kernel.set(true);
         self.observed.services.get(key)
     }
 }
 
-/// The cluster's part of this node's kernel as it should be.
+/// The desired state of the cluster's part of this node's kernel.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Desired {
-    /// Services on the cluster's VIPs, complete with their destinations.
+    /// The cluster's services with their destinations.
     pub services: BTreeMap<ServiceKey, Shared<IpvsService>>,
-    /// VIPs on `lo`. ARP is silenced exactly while there are any.
+    /// VIPs on `lo`. ARP is suppressed exactly while there are any.
     pub lo_vips: BTreeSet<IpAddr>,
-    /// The ways that answers of this node take as a real server.
+    /// Routes for this node's responses as a NAT server.
     pub reply_routes: BTreeSet<ReplyRoute>,
     /// The filters that mark responses for those routes.
     pub reply_filters: BTreeMap<Family, Arc<ReplyFilter>>,
-    /// The settings that all of it needs.
+    /// The settings that all of this needs.
     pub settings: Vec<Setting>,
-    /// Which services are the cluster's, there or not.
+    /// The VIPs and marks that belong to the cluster, whether or not they have services.
     pub claims: Claims,
     /// On directors: for each server, whether it is in or out, and why.
     pub decisions: Decisions,
-    /// The VIP groups that should be ready on this node as a real server, with what they need; `Err` says why they cannot be.
+    /// The VIP groups that this node serves as a real server, with their requirements. `Err`
+    /// explains why one cannot be ready.
     pub serves: BTreeMap<VipName, Result<Needs, String>>,
 }
 
-/// What this node's kernel should have, of which a director has these `parts` to forward.
+/// Assembles the desired state. On a director, `parts` has one entry per service.
 fn desired<'a>(input: &DesiredInput<'_>, parts: impl Iterator<Item = &'a Part>) -> Desired {
     let directs = input.roles.has(Role::Director);
     let mut desired = Desired { claims: Claims::of(&input.state.rules), ..Desired::default() };
@@ -123,20 +123,21 @@ fn desired<'a>(input: &DesiredInput<'_>, parts: impl Iterator<Item = &'a Part>) 
     if directs {
         source_nat::translate(input, &chosen, &mut desired);
     }
-    // What an administrator has chosen goes before what the agent would.
+    // Configured values override the agent's defaults.
     desired.settings.retain(|setting| !chosen.iter().any(|chosen| chosen.name == setting.name));
     desired.settings.extend(chosen);
     desired
 }
 
-/// The servers of a service that settings of the whole machine rest on: those that are to see this director, and this machine itself.
+/// The servers that affect host-wide settings: those with source NAT, and this host itself.
 fn with_settings(input: &DesiredInput<'_>, service: &Service) -> Vec<(IpAddr, Option<u16>, ForwardMethod)> {
     let has_some = |server: &&RealServer| server.forward == ForwardMethod::SourceNat || is_here(input, server);
     with_sorry_server(service).filter(has_some).map(|server| (server.address, server.port, server.forward)).collect()
 }
 
-/// The VIPs for which this director itself takes no packets. It takes them where it owns the VIPs (RFC 9568 §6.1), and where it is one of their servers: what IPVS forwards
-/// to this machine looks like what it leaves.
+/// The VIPs whose packets this director must not accept itself. It does accept them if it is the
+/// VRRP address owner (RFC 9568 §6.1) or one of their servers: packets that IPVS forwards locally
+/// look the same as those that it ignores.
 fn left_to_ipvs(input: &DesiredInput<'_>) -> BTreeSet<IpAddr> {
     let me = input.state.node_at(input.address).map(|node| &node.name);
     let is_left = |group: &&VipGroup| {
@@ -153,7 +154,7 @@ fn left_to_ipvs(input: &DesiredInput<'_>) -> BTreeSet<IpAddr> {
     groups.filter(|group| !served.contains(&group.name)).flat_map(|group| &group.addresses).copied().collect()
 }
 
-/// What it takes for directors to tell each other of connections, where the rules want that.
+/// The settings for connection sync, if it is configured.
 fn synchronised(input: &DesiredInput<'_>) -> Vec<Setting> {
     let Some(sync) = &input.state.rules.ipvs.sync else { return Vec::new() };
     let interface = input.sync_interface.as_deref().or_else(|| input.observed.interface_with(input.address));
@@ -163,18 +164,18 @@ fn synchronised(input: &DesiredInput<'_>) -> Vec<Setting> {
 fn chosen_settings(input: &DesiredInput<'_>) -> Vec<Setting> {
     let here = input.state.node_at(input.address).map(|node| &node.name);
     let chosen = input.state.rules.ipvs.of(here).into_iter().map(|(name, value)| chosen(&name, &value));
-    // Without IPVS there is nothing that they could be set in.
+    // Timeouts cannot be set without IPVS.
     let has_ipvs = input.observed.settings.keys().any(|name| name.starts_with(IPVS_SYSCTLS));
     chosen.filter(|setting| has_ipvs || !setting.must_be).collect()
 }
 
-/// What a director needs to forward one service.
+/// The desired state for forwarding one service.
 struct Part {
-    /// In the order of their keys, each with the destinations that it can reach.
+    /// Sorted by key, each with the destinations that it can reach.
     services: Vec<(ServiceKey, Shared<IpvsService>)>,
     settings: Vec<Setting>,
     decisions: Shared<Vec<Decision>>,
-    /// It would be another one if the kernel had other services, or at another time.
+    /// True if the result depends on the kernel's services or on time, and so cannot be cached.
     is_momentary: bool,
 }
 
@@ -213,7 +214,7 @@ fn forward(input: &DesiredInput<'_>, service: &Service) -> Part {
     }
 }
 
-/// How a server is to be in IPVS; `None`: it is not to be there.
+/// The IPVS destination for a server, or `None` if it must be absent.
 pub(super) fn wanted_dest(service: &Service, server: &RealServer, decision: &Decision) -> Option<Dest> {
     let weight = decision.presence.weight().or_else(|| pool::is_inhibited(service, decision).then_some(Weight(0)))?;
     let dest = Dest::plain(weight, server.forward).limited(server.thresholds);
@@ -228,7 +229,7 @@ pub(super) fn options(service: &Service, family: Family) -> ServiceOptions {
     }
 }
 
-/// One IPVS service for each port on each address, or for each family where packets are marked.
+/// One IPVS service per address and port, or per family for a mark service.
 pub(super) fn service_keys(state: &ClusterState, service: &Service) -> BTreeSet<ServiceKey> {
     let addresses = state.rules.addresses_of(service);
     match &service.listener {
@@ -242,8 +243,8 @@ pub(super) fn service_keys(state: &ClusterState, service: &Service) -> BTreeSet<
     }
 }
 
-/// Invariant 9: on a director that is a real server of the service too, the service is in IPVS only while it holds the VIP. Otherwise two such
-/// directors would forward packets to each other endlessly.
+/// A director that is also a real server of the service has it in IPVS only while it holds the VIP.
+/// Otherwise two such directors would forward packets to each other forever.
 fn belongs_here(input: &DesiredInput<'_>, service: &Service, key: &ServiceKey) -> bool {
     if !served_here(input, service).any(|own| own.forward.needs_vip()) {
         return true;
@@ -255,8 +256,8 @@ fn belongs_here(input: &DesiredInput<'_>, service: &Service, key: &ServiceKey) -
     }
 }
 
-/// Whether this director has services only for the moment of a move. Sync daemons that started now
-/// would make it less fit just as it takes the VIP.
+/// Returns true if this director has services only because of a handover. Starting sync daemons now
+/// would degrade it just as it takes the VIP.
 fn is_only_in_transit(input: &DesiredInput<'_>) -> bool {
     let is_passing = |service: &Service| {
         served_here(input, service).any(|own| own.forward.needs_vip())
@@ -269,12 +270,13 @@ fn with_sorry_server(service: &Service) -> impl Iterator<Item = &RealServer> + C
     service.servers.values().chain(&service.when_down.sorry_server)
 }
 
-/// Whether this director forwards to itself there. A sorry server at a loopback address is every director's own.
+/// Returns true if the server is this director itself. A sorry server on a loopback address is
+/// local to every director.
 fn is_here(input: &DesiredInput<'_>, server: &RealServer) -> bool {
     server.address.is_loopback() || input.state.is_at(server, input.address)
 }
 
-/// The servers of the service that are this node: there may be one for each of its addresses.
+/// The service's servers that are this node. There may be one for each of its addresses.
 fn served_here<'a>(input: &'a DesiredInput<'_>, service: &'a Service) -> impl Iterator<Item = &'a RealServer> {
     service.servers.values().filter(|server| input.state.is_at(server, input.address))
 }

@@ -1,4 +1,4 @@
-//! Where IPVS's tables are not as the last decisions want them. Pure.
+//! Describes how the IPVS tables differ from the last decisions. No I/O.
 
 use super::desired::{Decision, Decisions, OutReason, Presence, dest_key, options, service_keys, wanted_dest};
 use crate::{
@@ -14,16 +14,16 @@ use std::{
     net::Ipv4Addr,
 };
 
-/// So many are told at most.
 const MOST: usize = 1000;
 
-/// Each difference in a few words. What is there besides the cluster's services is no difference.
+/// One short line per difference. Foreign services are ignored.
 pub fn differences(state: &ClusterState, decisions: &Decisions, table: &Listing) -> BTreeSet<String> {
     let listed: BTreeMap<&ServiceKey, &ListedService> = table.services.iter().map(|service| (&service.key, service)).collect();
     let mut found = BTreeSet::new();
     for service in state.rules.services.values() {
         let decisions = decisions.of(&service.name);
-        // Of a service without servers nothing is decided. One that this node serves itself is in IPVS only while it holds the VIP.
+        // A service without servers has no decisions. One that this node also serves is in IPVS
+        // only while it holds the VIP.
         let is_elsewhere = |decision: &Decision| matches!(decision.presence, Presence::Out(OutReason::NotHolder));
         if decisions.is_empty() || decisions.iter().any(is_elsewhere) {
             continue;
@@ -47,11 +47,11 @@ fn of_service(service: &Service, decisions: &[Decision], key: &ServiceKey, liste
     let present = decisions.iter().filter_map(|decision| {
         let server = service.servers.get(&decision.target.server).filter(|server| server.is_reached_for(&vip))?;
         let (dest, to) = (dest_key(server, key), wanted_dest(service, server, decision)?);
-        // The weight of one that has just come back grows.
+        // During slow start the weight is still growing.
         let growing = there.get(&dest).filter(|_| decision.slow_start.is_some()).map(|is| is.weight);
         Some((dest, Dest { weight: growing.unwrap_or(to.weight), ..to }))
     });
-    // The sorry server may be there or not.
+    // The sorry server is optional.
     let sorry = service.when_down.sorry_server.iter().map(|server| (dest_key(server, key), server));
     let sorry = sorry.filter(|(dest, _)| there.contains_key(dest));
     let sorry = sorry.map(|(dest, server)| (dest, Dest::plain(server.weight, server.forward)));
@@ -74,16 +74,16 @@ fn of_service(service: &Service, decisions: &[Decision], key: &ServiceKey, liste
     found
 }
 
-/// What a property is called, and what it is.
+/// A property's name and value.
 type Property = (&'static str, String);
 
-/// Each property that is not what it should be.
+/// Describes each property that differs.
 fn unlike<const N: usize>(is: [Property; N], wanted: [Property; N]) -> impl Iterator<Item = String> {
     let both = is.into_iter().zip(wanted).filter(|(is, wanted)| is != wanted);
     both.map(|((name, is), (_, wanted))| format!("has {name} {is} instead of {wanted}"))
 }
 
-/// `scheduler`: whose names its flags have.
+/// `scheduler` determines the names of the flags.
 fn of_options(options: &ServiceOptions, scheduler: &Scheduler, family: Family) -> [Property; 6] {
     let none = || "none".to_owned();
     let flags = Some(options.scheduler_flags().texts(scheduler).join(",")).filter(|flags| !flags.is_empty());
@@ -102,7 +102,7 @@ fn of_options(options: &ServiceOptions, scheduler: &Scheduler, family: Family) -
     ]
 }
 
-/// A tunnel is named with its options.
+/// A tunnel's name includes its options.
 fn of_dest(dest: &Dest) -> [Property; 4] {
     [
         ("weight", dest.weight.to_string()),
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_too_much_or_of_another_weight_is_told() {
+    fn reports_missing_extra_and_reweighted_servers() {
         let decisions =
             [decided("r1", present(21)), decided("r2", present(22)), decided("r3", Presence::Out(OutReason::Disabled))];
         let decisions: Decisions = decisions.into_iter().collect();
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn every_property_that_is_not_as_the_rules_want_it_is_told_in_words() {
+    fn reports_every_differing_property() {
         let decisions: Decisions = [decided("r1", present(21))].into_iter().collect();
         let mut table = table(&[(21, 21)]);
         let ListedService { options, dests, .. } = &mut table.services[0];
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_server_that_keeps_its_connections_is_there_with_weight_0() {
+    fn inhibited_server_is_expected_with_weight_zero() {
         let mut state = cluster();
         state.rules.services.values_mut().for_each(|service| service.when_down.inhibit = true);
         let down = Presence::Out(OutReason::Down("2 of 3 say down".to_owned()));

@@ -1,4 +1,4 @@
-//! A director as a real server's return path needs to know it.
+//! A director as seen by a NAT server's return path.
 
 use crate::model::{Lan, VipName};
 use std::{collections::BTreeSet, net::IpAddr};
@@ -10,19 +10,19 @@ pub struct DirectorLink {
     pub lans: Vec<Lan>,
     /// Its own addresses, without VIPs.
     pub addresses: BTreeSet<IpAddr>,
-    /// The groups that it holds, or held when it was last heard.
+    /// The groups that it holds, or held when it was last reachable.
     pub holds: BTreeSet<VipName>,
-    /// Whether it is heard and has not withdrawn.
+    /// True if it is reachable and has not withdrawn.
     pub is_in_service: bool,
 }
 
 impl DirectorLink {
-    /// Whether it reaches an address over one of these interfaces, without a router.
+    /// Returns true if `address` is directly connected to one of its interfaces.
     pub fn reaches(&self, address: IpAddr) -> bool {
         self.lans.iter().flat_map(|lan| &lan.networks).any(|network| network.contains(address))
     }
 
-    /// The Ethernet addresses that its frames may come from.
+    /// The MAC addresses that its frames may come from.
     pub fn macs(&self) -> BTreeSet<[u8; 6]> {
         self.lans.iter().map(|lan| lan.mac.0).collect()
     }

@@ -31,7 +31,7 @@ pub fn vip_name() -> VipName {
     name("web")
 }
 
-/// That of a TCP service on the VIP.
+/// The key of a TCP service on the VIP.
 pub fn service_key(port: u16) -> ServiceKey {
     ServiceKey::Address { protocol: Protocol::Tcp, address: vip(), port }
 }
@@ -53,7 +53,7 @@ pub fn roles(roles: &[Role]) -> Roles {
     Roles::new(roles.iter().copied()).unwrap()
 }
 
-/// Every node is a member; every server is up; no revision is 0.
+/// A cluster in which every node is a member, every server is up, and the revision is not 0.
 pub fn cluster() -> ClusterState {
     let nodes =
         [("d1", 11, Role::Director), ("d2", 12, Role::Director), ("r1", 21, Role::RealServer), ("r2", 22, Role::RealServer)];
@@ -136,7 +136,7 @@ pub fn down() -> (Verdict, Shared<VerdictReason>) {
     (Verdict::Down, "2 of 3 say down".to_owned().into())
 }
 
-/// What this node sees of server `r1`, `r2` or `r3`.
+/// This node's own check result for server `r1`, `r2` or `r3`.
 pub fn own(server: &str, seen: Finding) -> (Target, Observation) {
     let service = service();
     let asked = check_address(&service, &service.servers[&name::<ServerName>(server)], service.check.as_ref().unwrap());
@@ -144,12 +144,12 @@ pub fn own(server: &str, seen: Finding) -> (Target, Observation) {
     (target(server), Observation { seen, reason: "connection refused".into(), weight: None, since_unix_ms: 0, fingerprint })
 }
 
-/// On all real servers the VIP is ready.
+/// The VIP is ready on all real servers.
 pub fn all_in_place() -> BTreeMap<NodeName, VipsReady> {
     ["r1", "r2", "r3"].map(|node| (name(node), VipsReady::from([(vip_name(), Ok(()))]))).into()
 }
 
-/// The inputs of a director that knows all.
+/// The inputs of a director with complete information.
 pub fn director() -> ReconcileInputs {
     ReconcileInputs {
         loaded: true,

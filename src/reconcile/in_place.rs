@@ -1,4 +1,4 @@
-//! Whether the VIPs are ready that this node serves as a real server, or why not. Pure.
+//! Determines whether this real server's VIPs are ready, and if not, why. No I/O.
 
 use super::{
     desired::{Desired, Needs, VipsReady},
@@ -6,7 +6,7 @@ use super::{
 };
 use crate::kernel::{AddressStep, KernelState, RouteStep, SettingStep, Step, StepFailure, settings::silences};
 
-/// What to say of the VIPs that this node serves.
+/// The readiness of each VIP group that this node serves.
 pub(super) fn in_place(wanted: &Desired, after: &KernelState, failures: &[StepFailure]) -> VipsReady {
     let stands = |needs: &Needs| {
         let hinders = |failure: &&StepFailure| match &failure.step {
@@ -18,14 +18,14 @@ pub(super) fn in_place(wanted: &Desired, after: &KernelState, failures: &[StepFa
             _ => false,
         };
         let why =
-            || failures.iter().find(hinders).map_or_else(|| "not yet ready to take packets".to_owned(), ToString::to_string);
+            || failures.iter().find(hinders).map_or_else(|| "not configured yet".to_owned(), ToString::to_string);
         if needs.are_met(after) { Ok(()) } else { Err(why()) }
     };
     let word = |serves: &Result<Needs, String>| serves.as_ref().map_err(Clone::clone).and_then(stands);
     wanted.serves.iter().map(|(vip, serves)| (vip.clone(), word(serves))).collect()
 }
 
-/// The kernel's limit, if this node is a NAT server.
+/// The kernel's missing feature, if this node is a NAT server.
 pub(super) fn return_limit(after: &KernelState) -> Option<ReturnLimit> {
     after.return_path.limit.clone().filter(|_| !after.reply_routes.is_empty()).map(ReturnLimit)
 }

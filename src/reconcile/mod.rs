@@ -1,6 +1,7 @@
-//! Makes this node's kernel as the rules want it, again and again.
+//! The reconciler: keeps this node's kernel in line with the cluster configuration.
 //!
-//! [`KnownServices`] computes what the kernel should have, [`plan`] the steps that lead there, and [`run`] is the loop that carries them out.
+//! [`ServiceCache`] computes the desired state, [`plan`] computes the steps to reach it, and
+//! [`run`] is the loop that executes them.
 
 mod claims;
 mod connections;
@@ -58,105 +59,108 @@ use std::{
     sync::Arc,
 };
 
-/// All that reconciling depends on. The fan-out fills it from the other tasks.
+/// The reconciler's inputs, collected from other tasks.
 #[derive(Clone, PartialEq, Debug)]
 pub struct ReconcileInputs {
-    /// Whether the replicated state has been loaded up to the last entry known to be committed. Before that the kernel is left alone.
+    /// True once the replicated state is loaded up to the last known commit. Until then the kernel
+    /// is left alone.
     pub loaded: bool,
-    /// The roles of this node.
     pub roles: Roles,
-    /// The address of this node: real servers of the rules with this address are this node.
+    /// This node's address. Real servers with this address are local.
     pub address: IpAddr,
-    /// Rules, committed verdicts, members.
+    /// Configuration, committed verdicts and members.
     pub state: Arc<ClusterState>,
-    /// For each node and VIP group whether the VIP is ready there, as the node gossips. Absent means unknown.
+    /// VIP readiness by node and group, from gossip. Absent means unknown.
     pub in_place: Arc<BTreeMap<NodeName, VipsReady>>,
-    /// Which weights checks tell.
+    /// Weights reported by checks and local overrides.
     pub weights: Arc<ToldWeights>,
-    /// The observations of this node itself.
+    /// This node's own health check results.
     pub own: Arc<BTreeMap<Target, Observation>>,
-    /// While the cluster has no leader: the verdicts of the observers that are heard, where they are others than the committed ones.
+    /// While there is no leader: the verdicts computed from reachable checkers that differ from the
+    /// committed ones.
     pub heard_verdicts: Arc<HeardVerdicts>,
-    /// Whether the cluster has no leader, or had none until a moment ago: what comes out of the log then may be as old as the last one.
+    /// True while there is no leader and shortly afterwards, when entries from the log may be
+    /// stale.
     pub is_leaderless: bool,
-    /// Which VIP groups this node holds, as its guard says. Absent means unknown.
+    /// The VIP groups that this node holds, from the guard. Absent means unknown.
     pub ownership: Ownership,
-    /// The groups whose services this director has in IPVS although it is one of their servers and
-    /// may not hold them: connections are being copied, and nftables keeps their packets from IPVS.
+    /// Groups being handed over. Their services stay in IPVS although this director is one of their
+    /// servers and may not hold the VIP: connections are being copied, and nftables keeps packets
+    /// away from IPVS.
     pub in_transit: BTreeSet<VipName>,
-    /// The pools that stay whole whatever this node observes, because it alone does not reach most of their servers, and another director is to take
-    /// their VIP.
+    /// Pools whose servers stay in despite local check failures, because only this director cannot
+    /// reach most of them and another one is to take the VIP.
     pub kept_whole: BTreeSet<ServiceName>,
-    /// The servers that stay in for now though this node does not reach them: others do, and their service gives such a fault time to pass.
+    /// Servers that only this director cannot reach, and that stay in during `path_fault_grace`.
     pub in_grace: BTreeSet<Target>,
-    /// What this node calls the interface that the rules name for telling other directors of connections. `None`: they name none.
+    /// The local name of the configured connection sync interface, if one is configured.
     pub sync_interface: Option<String>,
-    /// What this node, if it is a director, calls the interfaces whose VIPs have an Ethernet address of their own, as far as it has them.
+    /// On directors: the local names of existing interfaces whose VIPs use a virtual MAC address.
     pub below_virtual_macs: BTreeSet<String>,
-    /// On real servers: the directors that have been heard, for the return path of NAT.
+    /// On real servers: the directors known from gossip, for the NAT return path.
     pub directors: BTreeMap<NodeName, DirectorLink>,
 }
 
 impl ReconcileInputs {
-    /// Nothing is done before the replicated state is known, or without a cluster: an empty rule set must come from the cluster, not from a lack of
-    /// knowledge.
+    /// Returns false until the replicated state is loaded. An empty configuration must come from
+    /// the cluster, not from missing data.
     fn may_act(&self) -> bool {
         self.loaded && !self.state.cluster_id.is_empty()
     }
 
-    /// A cluster that has VIPs and no services needs no IPVS: its directors hold the VIPs on any kernel.
+    /// A cluster with VIPs but no services needs no IPVS, so its directors can run on any kernel.
     fn ipvs_use(&self) -> IpvsUse {
         let needed = self.roles.has(Role::Director) && !self.state.rules.services.is_empty();
         if needed { IpvsUse::Required } else { IpvsUse::IfLoaded }
     }
 }
 
-/// A change by another program that was put back.
+/// An external change that the reconciler reverted.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Drift {
-    /// What was done about it.
+    /// The corrective step.
     pub step: String,
-    /// What was there instead.
+    /// The state that was found.
     pub found: String,
-    /// How often since it was first seen.
+    /// Occurrences since it was first seen.
     pub times: u64,
-    /// When last.
+    /// The time of the last occurrence.
     pub last: BootInstant,
 }
 
 /// The result of the last pass.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ReconcileReport {
-    /// For each real server of each service, on directors: whether this node forwards to it, and why.
+    /// On directors: whether this node forwards to each real server, and why.
     pub decisions: Decisions,
-    /// Those of them that are not what the cluster has committed.
+    /// The decisions that differ from the committed state.
     pub own_decisions: OwnDecisions,
-    /// The rules' revision that the kernel has; 0 before the first.
+    /// The configuration revision that the kernel has, or 0 before the first.
     pub applied_revision: u64,
-    /// Whether this node is a director whose kernel has all that the rules want in it, so that it may take VIPs.
+    /// True if this node is a director whose kernel is fully programmed, so that it may take VIPs.
     pub ready: bool,
-    /// How often IPVS has begun to hear of other directors' connections: of those that they had before, it does not hear by itself.
+    /// Counts starts of the backup sync daemon. After each, existing connections need a resync.
     pub hearings: usize,
-    /// The groups whose IPVS services the kernel does not take, pass after pass.
+    /// The groups whose IPVS services the kernel keeps rejecting.
     pub unprogrammed: BTreeMap<VipName, Unprogrammed>,
-    /// Whether it is known of at least one server of the rules whether it takes traffic, or there are no servers. A director for which this is false
-    /// forwards to no server.
+    /// True if at least one server's state is known, or there are no servers. Otherwise this
+    /// director forwards nothing.
     pub informed: bool,
-    /// On real servers: for each VIP group that they serve, whether it is ready, or why not. For gossip.
+    /// On real servers: the readiness of each VIP group served, published by gossip.
     pub in_place: VipsReady,
     /// On NAT servers: the feature for the return path that the kernel lacks.
     pub return_limit: Option<ReturnLimit>,
     /// On directors: the kernel refuses the table for local clients.
     pub local_clients: Option<LocalClientsRefused>,
-    /// Foreign services: those on no VIP of the cluster.
+    /// IPVS services that are not on any VIP of the cluster.
     pub foreign: Vec<ServiceKey>,
     /// The number of steps in the last pass that had any.
     pub steps_last: usize,
-    /// How often drift was found: another program had changed what is the cluster's.
+    /// The number of times that drift was found.
     pub drifts: u64,
-    /// The latest of it, a few at most.
+    /// The most recent drift.
     pub drifted: Vec<Drift>,
-    /// Why the kernel is not as the rules want it, in one line.
+    /// The reason why the kernel differs from the desired state, in one line.
     pub error: Option<String>,
 }
 

@@ -1,4 +1,5 @@
-//! What is new for reconciling: the replicated state itself, and what the fan-out makes of it and of all else, which takes longer.
+//! Merges the reconciler's inputs: the replicated state directly, and the slower inputs that the
+//! dispatcher derives from it.
 
 use super::ReconcileInputs;
 use crate::{
@@ -12,32 +13,35 @@ use tokio::{
     time::timeout,
 };
 
-/// The fan-out mostly passes a state on within moments. After this time the kernel is kept as it was wanted before that state.
+/// The wait for the dispatcher to pass on a new state, which is usually immediate. After it the
+/// previous state stays in force.
 const PASSED_ON_WITHIN: Duration = Duration::from_millis(500);
 
-/// Where [`ReconcileInputs`] come from.
+/// The source of [`ReconcileInputs`].
 #[derive(Clone)]
 pub struct ReconcileNews {
     inputs: watch::Receiver<ReconcileInputs>,
     state: watch::Receiver<Arc<ClusterState>>,
     in_transit: watch::Receiver<BTreeSet<VipName>>,
-    /// The state that was taken last.
+    /// The state returned last.
     taken: Arc<ClusterState>,
 }
 
 impl ReconcileNews {
-    /// `inputs` come from the fan-out. `state` is the replicated state, and no older than that of the inputs.
+    /// `inputs` come from the dispatcher. `state` is the replicated state, which is never older
+    /// than theirs.
     pub fn new(inputs: watch::Receiver<ReconcileInputs>, state: watch::Receiver<Arc<ClusterState>>) -> Self {
         let taken = inputs.borrow().state.clone();
         Self { inputs, state, in_transit: watch::channel(BTreeSet::new()).1, taken }
     }
 
-    /// Sets the source of [`ReconcileInputs::in_transit`], which does not pass the fan-out.
+    /// Sets the source of [`ReconcileInputs::in_transit`], which bypasses the dispatcher.
     pub fn with_transits(self, in_transit: watch::Receiver<BTreeSet<VipName>>) -> Self {
         Self { in_transit, ..self }
     }
 
-    /// The inputs, with the newest state. A state that the guard is to hear of first is waited for, until the fan-out has told both. Cancel-safe.
+    /// Returns the inputs with the newest state. If the guard must see that state first, waits for
+    /// the dispatcher to pass it to both. Cancel-safe.
     pub(super) async fn take(&mut self) -> ReconcileInputs {
         let inputs = self.take_passed_on().await;
         ReconcileInputs { in_transit: self.in_transit.borrow_and_update().clone(), ..inputs }
@@ -47,7 +51,7 @@ impl ReconcileNews {
         let Self { inputs, state, taken, .. } = self;
         let mut newest = state.borrow().clone();
         let passed_on = inputs.wait_for(|inputs| {
-            // It may have changed again meanwhile.
+            // The state may have changed again.
             newest = state.borrow_and_update().clone();
             inputs.stand_with(&newest)
         });
@@ -56,30 +60,26 @@ impl ReconcileNews {
             return ReconcileInputs { state: newest, ..inputs.clone() };
         }
         let inputs = inputs.borrow_and_update().clone();
-        // The fan-out may not even have come to what has gone ahead of it. That is not taken back: a server that is down would be in again.
+        // The dispatcher may still be behind the state returned last. Do not go back: that could
+        // return a down server to rotation.
         if !inputs.stand_with(taken) {
             taken.clone_from(&inputs.state);
         }
         ReconcileInputs { state: taken.clone(), ..inputs }
     }
 
-    /// Returns when something is new. Cancel-safe.
-    ///
-    /// # Errors
-    /// The fan-out is gone.
+    /// Waits for a change. Fails once the dispatcher is gone. Cancel-safe.
     pub(super) async fn changed(&mut self) -> Result<(), RecvError> {
         tokio::select! {
             changed = self.inputs.changed() => changed,
-            // Raft may end first.
+            // Raft may shut down first.
             Ok(()) = self.state.changed() => Ok(()),
             Ok(()) = self.in_transit.changed() => Ok(()),
         }
     }
 
-    /// The inputs, as soon as something in them is new. Where this is dropped before it returns, [`Self::take`] has what was new.
-    ///
-    /// # Errors
-    /// The fan-out is gone.
+    /// Waits for a change and returns the inputs. If cancelled, [`Self::take`] still returns the
+    /// change. Fails once the dispatcher is gone.
     pub(super) async fn next(&mut self) -> Result<ReconcileInputs, RecvError> {
         self.changed().await?;
         Ok(self.take().await)
@@ -87,9 +87,12 @@ impl ReconcileNews {
 }
 
 impl ReconcileInputs {
-    /// Whether the kernel may be changed to `newer` before the fan-out has passed that on. It may not where `newer` concerns the guard, which is to act first: the guard
-    /// knows members and VIP groups, which of these have services, and of which this node is a real server. Nor may it by other verdicts after a time without a leader:
-    /// the fan-out compares them with what observers find now.
+    /// Returns true if `newer` may be applied before the dispatcher has passed it on.
+    ///
+    /// It may not if the change affects the guard, which must act first. The guard tracks members,
+    /// VIP groups, which groups have services, and which this node serves. Nor may new verdicts
+    /// after a period without a leader: the dispatcher first compares them with the current check
+    /// results.
     fn stand_with(&self, newer: &ClusterState) -> bool {
         let (former, was, is) = (&self.state, &self.state.rules, &newer.rules);
         if self.is_leaderless && newer.verdicts != former.verdicts {
@@ -112,7 +115,7 @@ mod tests {
     use super::*;
     use crate::reconcile::fixture::{director, down, host, name, target};
 
-    /// Whether a director that has the fixture's address, or this one, goes by the state ahead of the fan-out once it has changed so.
+    /// Returns true if a director at this address applies the change ahead of the dispatcher.
     fn goes_ahead(address: u8, change: impl FnOnce(&mut ClusterState)) -> bool {
         goes_ahead_of(&ReconcileInputs { address: host(address), ..director() }, change)
     }
@@ -124,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_the_guard_need_not_hear_first_goes_ahead_of_the_fan_out() {
+    fn only_changes_unrelated_to_the_guard_go_ahead() {
         let heavier = |state: &mut ClusterState| {
             let service = state.rules.services.values_mut().next().unwrap();
             service.servers.values_mut().for_each(|server| server.weight.0 += 1);
@@ -138,14 +141,14 @@ mod tests {
     }
 
     #[test]
-    fn after_a_time_without_a_leader_verdicts_wait_for_what_observers_find() {
+    fn verdicts_wait_after_a_leaderless_period() {
         let leaderless = ReconcileInputs { is_leaderless: true, ..director() };
         assert!(!goes_ahead_of(&leaderless, |state| drop(state.verdicts.insert(target("r1"), down()))));
         assert!(goes_ahead_of(&leaderless, |state| state.revision += 1));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_has_gone_ahead_is_not_taken_back_while_the_fan_out_is_far_behind() {
+    async fn state_never_regresses_when_the_dispatcher_lags() {
         let first = director();
         let (inputs, inputs_rx) = watch::channel(first.clone());
         let (state, state_rx) = watch::channel(first.state.clone());
@@ -155,8 +158,8 @@ mod tests {
         assert_eq!(ahead.state, *state.borrow());
 
         state.send_modify(|state| Arc::make_mut(state).rules.vips.clear());
-        assert_eq!(news.take().await, ahead, "the guard has not heard of the other VIPs");
-        // It passes on what it began with long ago.
+        assert_eq!(news.take().await, ahead, "the guard has not seen the VIP change");
+        // The dispatcher sends inputs based on the old state.
         inputs.send_modify(|inputs| inputs.kept_whole = [name("http")].into());
         assert_eq!(news.take().await, ReconcileInputs { state: ahead.state, ..inputs.borrow().clone() });
         inputs.send_modify(|inputs| inputs.state = state.borrow().clone());
@@ -164,7 +167,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_newest_state_is_taken_at_once_or_with_the_inputs_that_belong_to_it() {
+    async fn newest_state_is_taken_alone_or_with_its_inputs() {
         let first = director();
         let (inputs, inputs_rx) = watch::channel(first.clone());
         let (state, state_rx) = watch::channel(first.state.clone());
@@ -180,7 +183,7 @@ mod tests {
         let (taken, ()) = tokio::join!(news.take(), async { drop(inputs.send_replace(all.clone())) });
         assert_eq!(taken, all);
         drop(state);
-        assert!(timeout(Duration::from_millis(1), news.changed()).await.is_err(), "nothing is new");
+        assert!(timeout(Duration::from_millis(1), news.changed()).await.is_err(), "nothing has changed");
         drop(inputs);
         assert!(news.changed().await.is_err());
     }

@@ -1,13 +1,13 @@
-//! What this director decides otherwise than the cluster has committed: by its own checks, or by the observers that it hears while there is no leader. Pure.
+//! Finds where this director deviates from the committed verdicts, because of its own checks or of
+//! local verdicts without a leader. No I/O.
 
 use super::{Decisions, OutReason, Presence, ReconcileInputs};
 use crate::{rules::Target, verdict::Finding};
 use std::collections::BTreeMap;
 
-/// The servers that a director has in its pools (`true`) or leaves out by itself.
+/// The servers that a director includes (`true`) or excludes on its own.
 pub type OwnDecisions = BTreeMap<Target, bool>;
 
-/// Finds them among its decisions.
 pub(super) fn own_decisions(inputs: &ReconcileInputs, decisions: &Decisions) -> OwnDecisions {
     let found_down = inputs.own.iter().filter(|(_, own)| own.seen == Finding::Down).map(|(target, _)| target);
     let decided = |target: &Target| {
@@ -35,7 +35,7 @@ mod tests {
     use std::sync::Arc;
 
     #[test]
-    fn path_faults_and_verdicts_of_those_that_are_heard_are_a_directors_own_decisions() {
+    fn path_faults_and_local_verdicts_are_own_decisions() {
         let decided = |inputs: &ReconcileInputs| {
             let (observed, slow_start) = (KernelState::default(), SlowStart::default());
             let desired = KnownServices::default().desired(inputs, &observed, &slow_start, BootInstant::default());
@@ -44,7 +44,7 @@ mod tests {
         let mut inputs = ReconcileInputs { own: Arc::new([own("r1", Finding::Down)].into()), ..director() };
         assert_eq!(decided(&inputs), OwnDecisions::from([(target("r1"), false)]));
         Arc::make_mut(&mut inputs.state).verdicts.insert(target("r1"), down());
-        assert_eq!(decided(&inputs), OwnDecisions::new(), "the cluster finds it down, too");
+        assert_eq!(decided(&inputs), OwnDecisions::new(), "the committed verdict agrees");
         inputs.heard_verdicts = Arc::new([(target("r1"), up()), (target("r2"), down())].into());
         inputs.own = Arc::default();
         assert_eq!(decided(&inputs), OwnDecisions::from([(target("r1"), true), (target("r2"), false)]));

@@ -1,4 +1,4 @@
-//! What is said of the kernel, in the log and in the report: its troubles, and what somebody else has changed.
+//! Logs and reports reconcile errors and drift.
 
 use super::{Drift, ReconcileReport, plan::found};
 use crate::{
@@ -8,14 +8,13 @@ use crate::{
 };
 use tracing::{info, trace, warn};
 
-/// Lines of drift in the log of one pass: somebody who flushes a thousand services gets a count.
+/// Drift log lines per pass. A flush of a thousand services is summarised by a count.
 const DRIFT_LINES: usize = 20;
 
-/// What is said again and again.
+/// Throttles repeated log lines.
 #[derive(Default)]
 pub(super) struct PassLog(Repeats<About>);
 
-/// What a line is about.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum About {
     Trouble,
@@ -23,20 +22,21 @@ enum About {
 }
 
 impl PassLog {
-    /// Says a problem when it comes, changes, lasts, or goes; one that comes and goes all the time once a minute.
+    /// Logs an error when it appears, changes, persists or clears. A flapping error is logged once
+    /// a minute.
     pub fn trouble(&mut self, report: &mut ReconcileReport, error: Option<String>, now: BootInstant) {
         let line = error.as_deref().unwrap_or_default();
         let news = error.is_some() || report.error.is_some();
         let due = news.then(|| self.0.due(&About::Trouble, line, now)).flatten();
         match (&error, due) {
-            (Some(error), Some(times)) => warn!(error, times, "the kernel is not as the rules want it, trying again"),
-            (None, Some(times)) => info!(times, "the kernel is as the rules want it"),
+            (Some(error), Some(times)) => warn!(error, times, "kernel state differs from the cluster configuration, retrying"),
+            (None, Some(times)) => info!(times, "kernel state matches the cluster configuration again"),
             (_, None) => {}
         }
         report.error = error;
     }
 
-    /// Says which steps come next. `drifted`: they put back what somebody else has changed.
+    /// Logs the steps about to run. `drifted` is true if they revert an external change.
     pub fn steps(
         &mut self,
         report: &mut ReconcileReport,
@@ -50,28 +50,28 @@ impl PassLog {
         }
         steps.iter().for_each(|step| trace!(%step, "next step"));
         let mut said = 0;
-        // A sync daemon that restarts for its interface puts back nobody's change.
+        // Restarting a sync daemon because its interface changed is not drift.
         let is_restart = |step: &&Step| found(step, observed).ends_with(OUTDATED);
         let drifted = drifted && !steps.iter().all(is_restart);
         if drifted {
             report.drifts += 1;
-            // Another program that keeps changing the same is one line a minute.
+            // A program that keeps making the same change causes one line a minute.
             for step in steps.iter().take(DRIFT_LINES) {
                 let found = found(step, observed);
                 note(&mut report.drifted, step, &found, now);
                 if let Some(times) = self.0.due(&About::Drift, &format!("{step} {found}"), now) {
                     said += 1;
-                    warn!(%step, found, times, "somebody else changed what is ours in the kernel, putting it back");
+                    warn!(%step, found, times, "reverting an external change to kernel state");
                 }
             }
         }
         if !drifted || said > 0 {
-            info!(steps = steps.len(), drifted, "changing the kernel");
+            info!(steps = steps.len(), drifted, "updating the kernel");
         }
     }
 }
 
-/// Remembers the latest drift.
+/// Records the latest drift.
 fn note(drifted: &mut Vec<Drift>, step: &Step, found: &str, now: BootInstant) {
     let step = step.to_string();
     let before = drifted.iter().position(|drift| drift.step == step).map(|at| drifted.remove(at));

@@ -1,4 +1,4 @@
-//! Computes the fewest steps from what the kernel has to what it should have, in a safe order. Pure.
+//! Computes a minimal, safely ordered list of steps from the observed to the desired state. No I/O.
 
 use super::{claims::Claims, desired::Desired};
 use crate::kernel::{
@@ -7,15 +7,19 @@ use crate::kernel::{
 };
 use std::net::IpAddr;
 
-/// The steps that lead from `observed` to `desired`, empty when there is nothing to do.
+/// The steps from `observed` to `desired`.
 ///
-/// The cluster's are services and `lo` addresses that the rules lay claim to, or that `owned` does, since earlier rules did. Nothing else is touched. The
-/// order is: remove VIPs from `lo`, change the return path, then restore ARP settings and end sync
-/// daemons; set what IPVS needs, then change services, so that the connections
-/// of a removed server end with it, then restore IPVS settings; start sync daemons and silence ARP, then put VIPs on `lo`, so that no VIP is there without ARP silence.
+/// Touches only services and `lo` addresses that the configuration claims, or that `owned` records
+/// from an earlier one. The order is:
 ///
-/// Of services and servers, those that go come last, because the kernel keeps what was removed for two minutes and looks through all of it for each server that is
-/// added (`ip_vs_trash_get_dest` in `net/netfilter/ipvs/ip_vs_ctl.c`).
+///     1. Remove VIPs from `lo`, change the return path, restore ARP settings, stop sync daemons.
+///     2. Apply IPVS settings, so that a removed server's connections end with it.
+///     3. Change services, then restore unneeded IPVS settings.
+///     4. Start sync daemons and suppress ARP, then add VIPs to `lo`.
+///
+/// Services and servers are removed last, because the kernel keeps removed entries for two minutes
+/// and scans all of them for each server that is added (`ip_vs_trash_get_dest` in
+/// `net/netfilter/ipvs/ip_vs_ctl.c`).
 pub fn plan(desired: &Desired, observed: &KernelState, owned: &Claims) -> Vec<Step> {
     let is_vip = |address: &IpAddr| desired.claims.vips.contains(address) || owned.vips.contains(address);
     let is_ours = |key: &ServiceKey| desired.claims.has(key) || owned.has(key);
@@ -30,7 +34,7 @@ pub fn plan(desired: &Desired, observed: &KernelState, owned: &Claims) -> Vec<St
         of_kind.filter(move |name| !is_wanted(name)).map(|name| Step::Setting(SettingStep::Restore(name.clone())))
     };
     let mut steps = Vec::new();
-    // With its network a VIP cuts the machine off from all of it, and goes whatever is desired.
+    // A VIP on `lo` with a network prefix cuts the host off from that network, so always remove it.
     let is_stale = |address: &&IpAddr| !desired.lo_vips.contains(*address) || observed.lo_networks.contains(*address);
     let on_lo = observed.lo_addresses.union(&observed.lo_networks).filter(|address| is_vip(address));
     steps.extend(on_lo.filter(is_stale).map(|address| Step::Address(AddressStep::Remove(*address))));
@@ -50,7 +54,7 @@ pub fn plan(desired: &Desired, observed: &KernelState, owned: &Claims) -> Vec<St
 /// Installs the new return path before it removes the old one, so that no response escapes.
 fn return_path(desired: &Desired, observed: &KernelState) -> Vec<RouteStep> {
     let (wanted, installed) = (&desired.reply_filters, &observed.return_path.filters);
-    // A rule that has lost its route goes first: its removal would also match the repaired rule.
+    // Remove a rule that has lost its route first: its removal would also match the repaired rule.
     let stale = observed.reply_routes.difference(&desired.reply_routes).copied();
     let (broken, stale): (Vec<_>, Vec<_>) = stale.partition(|route| route.gateway.is_unspecified());
     let mut steps: Vec<RouteStep> = broken.into_iter().map(RouteStep::Remove).collect();
@@ -62,7 +66,7 @@ fn return_path(desired: &Desired, observed: &KernelState) -> Vec<RouteStep> {
     steps
 }
 
-/// The steps that make each of these services, given with its key, what it is to be: the first of the two. The second is what it is, if it is there.
+/// The steps for each `(key, desired, observed)` service, with removals last.
 pub(super) fn changes<'a>(
     services: impl Iterator<Item = (&'a ServiceKey, &'a IpvsService, Option<&'a IpvsService>)>,
 ) -> Vec<Step> {
@@ -90,12 +94,12 @@ fn plan_service(key: &ServiceKey, desired: &IpvsService, observed: Option<&IpvsS
     steps.extend(stale.map(|(dest, is)| IpvsStep::RemoveDest(*key, *dest, *is)));
 }
 
-/// The foreign services: those that neither the rules nor earlier ones lay claim to.
+/// The services that neither the current nor an earlier configuration claims.
 pub fn foreign(desired: &Desired, observed: &KernelState, owned: &Claims) -> Vec<ServiceKey> {
     observed.services.keys().filter(|key| !desired.claims.has(key) && !owned.has(key)).copied().collect()
 }
 
-/// What the kernel had where `step` changes it, as a text for the log of drift.
+/// Describes the observed state that `step` would change, for drift logs.
 pub fn found(step: &Step, observed: &KernelState) -> String {
     let service = |key: &ServiceKey| observed.services.get(key);
     let was = match step {
@@ -106,7 +110,7 @@ pub fn found(step: &Step, observed: &KernelState) -> String {
             service(key).and_then(|service| service.dests.get(dest)).map(ToString::to_string)
         }
         Step::Address(AddressStep::Remove(address)) if observed.lo_networks.contains(address) => {
-            Some("it on lo with its whole network".to_owned())
+            Some("on lo with a network prefix".to_owned())
         }
         Step::Address(AddressStep::Add(address) | AddressStep::Remove(address)) => {
             observed.lo_addresses.get(address).map(|_| "on lo".to_owned())

@@ -1,4 +1,5 @@
-//! Finds the pools of which this director alone does not reach most: then the fault is its own, not the servers'. Pure.
+//! Detects pools that only this director mostly cannot reach, which points to a fault of its own.
+//! No I/O.
 
 use super::{VipsReady, weight::takes_new};
 use crate::{
@@ -11,43 +12,43 @@ use std::{
     time::Duration,
 };
 
-/// A pool of which a director alone does not reach most.
+/// A pool that only this director mostly cannot reach.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LostPool {
-    /// The servers that take traffic and that it reaches.
+    /// Active servers that it can reach.
     pub reached: usize,
-    /// The servers that take traffic.
+    /// All active servers.
     pub servers: usize,
 }
 
-/// What is known of who reaches whom.
+/// The inputs for reachability decisions.
 #[derive(Clone, Copy, Debug)]
 pub struct ReachInput<'a> {
-    /// This node.
     pub me: &'a NodeName,
-    /// Rules, committed verdicts, members.
+    /// Configuration, committed verdicts and members.
     pub state: &'a ClusterState,
-    /// For each node whether its VIPs are ready, as it gossips.
+    /// VIP readiness by node, from gossip.
     pub in_place: &'a BTreeMap<NodeName, VipsReady>,
-    /// The observations of this node itself.
+    /// This node's own health check results.
     pub own: &'a BTreeMap<Target, Observation>,
-    /// What all nodes say as observers.
+    /// The results of all checkers.
     pub heard: &'a ObserverReports<'a>,
 }
 
-/// The pools of which this director alone does not reach most.
+/// The pools that only this director mostly cannot reach.
 ///
-/// A server counts if it takes traffic: the verdict is up, its weight is above 0, its VIP is ready. It is not reached if this director finds it down and
-/// more of the other observers find it up than do not ([`others_find_up`]).
+/// A server counts if it is active: its verdict is up, its weight is above 0 and its VIP is ready.
+/// It is unreachable if this director finds it down while most other checkers find it up
+/// ([`others_find_up`]).
 pub fn lost_pools(input: &ReachInput<'_>) -> BTreeMap<ServiceName, LostPool> {
     let down = input.own.iter().filter(|(_, own)| own.seen == Finding::Down);
-    // Almost always there is none, and then this is all.
+    // Almost always empty, which makes this cheap.
     let suspects: BTreeSet<&ServiceName> = down.map(|(target, _)| &target.service).collect();
     let lost = |name: &ServiceName| Some((name.clone(), lost_pool(input, input.state.rules.services.get(name)?)?));
     suspects.into_iter().filter_map(lost).collect()
 }
 
-/// The pools of which this director finds most servers down, whatever the others find.
+/// The pools in which this director finds most servers down, regardless of other checkers.
 pub fn pools_found_down(state: &ClusterState, own: &BTreeMap<Target, Observation>) -> BTreeSet<ServiceName> {
     let mut down: BTreeMap<&ServiceName, usize> = BTreeMap::new();
     for (target, _) in own.iter().filter(|(_, own)| own.seen == Finding::Down) {
@@ -60,15 +61,15 @@ pub fn pools_found_down(state: &ClusterState, own: &BTreeMap<Target, Observation
     down.into_iter().filter(|(name, missing)| are_most(name, *missing)).map(|(name, _)| name.clone()).collect()
 }
 
-/// How long this director is to go on sending to each server that it finds down, from then on (`path_fault_grace`). Not at all where the others do not find it
-/// up: then it is no path fault.
+/// The `path_fault_grace` for each server that this director finds down. It is zero unless the
+/// other checkers find the server up, since it is otherwise not a path fault.
 pub fn path_graces(input: &ReachInput<'_>) -> BTreeMap<Target, Duration> {
     let down = input.own.iter().filter(|(_, own)| own.seen == Finding::Down);
     let grace = |target: &Target| {
         let service = input.state.rules.services.get(&target.service)?;
         let grace = Some(service.when_down.path_faults.grace).filter(|grace| !grace.is_zero())?;
         let server = service.servers.get(&target.server).filter(|server| service.is_checked(server))?;
-        // Of thousands that are down for the cluster, what the others find need not be looked up.
+        // Skip the lookup for servers that are down by verdict. There may be thousands.
         let is_committed = input.state.verdicts.get(target).is_some_and(|(verdict, _)| *verdict == Verdict::Down);
         Some(if !is_committed && is_missing(input, service, server) { grace } else { Duration::ZERO })
     };
@@ -112,7 +113,8 @@ mod tests {
         verdict::ObserverReport,
     };
 
-    /// What d1, d2 and a third observer see of r1, r2 and r3: `+` up, `?` suspect, `-` down, `x` unable, `.` nothing.
+    /// Parses a checker's results for r1, r2 and r3: `+` up, `?` suspect, `-` down, `x` unable, `.`
+    /// none.
     fn seen(letters: &str) -> BTreeMap<Target, Observation> {
         let finding = |letter| match letter {
             '+' => Some(Finding::Up),
@@ -138,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_director_that_alone_misses_most_of_a_pool_has_lost_it_and_one_that_misses_one_of_several_has_not() {
+    fn pool_is_lost_when_most_servers_are_unreachable() {
         assert_eq!(lost(["---", "+++", "+++"]), Some((0, 3)));
         assert_eq!(lost(["--+", "+++", "+++"]), Some((1, 3)));
         assert_eq!(lost(["-++", "+++", "+++"]), None);
@@ -146,24 +148,24 @@ mod tests {
     }
 
     #[test]
-    fn what_others_do_not_reach_or_suspect_is_not_this_directors_fault() {
+    fn shared_failures_are_not_path_faults() {
         assert_eq!(lost(["---", "---", "+++"]), None);
         assert_eq!(lost(["---", "???", "+++"]), None);
         assert_eq!(lost(["---", "+++", "..."]), Some((0, 3)));
         assert_eq!(lost(["---", "+++", "xxx"]), Some((0, 3)));
-        assert_eq!(lost(["---", "+--", "+++"]), None, "only r1 is missed by d1 alone");
-        assert_eq!(lost(["---", "...", "..."]), None, "nobody says that they are up");
+        assert_eq!(lost(["---", "+--", "+++"]), None, "only r1 is unreachable from d1 alone");
+        assert_eq!(lost(["---", "...", "..."]), None, "no other checker finds them up");
     }
 
     #[test]
-    fn what_this_director_has_not_probed_or_cannot_counts_as_reached() {
+    fn unprobed_servers_count_as_reachable() {
         assert_eq!(lost(["-..", "+++", "+++"]), None);
         assert_eq!(lost(["--.", "+++", "+++"]), Some((1, 3)));
         assert_eq!(lost(["xxx", "+++", "+++"]), None);
     }
 
     #[test]
-    fn a_pool_of_one_is_lost_with_it_and_of_a_pool_of_two_both_must_be() {
+    fn small_pools_are_lost_only_entirely() {
         let mut state = cluster();
         state.verdicts.insert(target("r3"), down());
         assert_eq!(lost_in(&state, &all_in_place(), ["--+", "+++", "+++"]), Some((0, 2)));
@@ -180,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_says_how_much_of_its_pool_is_most() {
+    fn path_fault_share_sets_the_threshold() {
         let all = with_path_faults(PathFaults { share: 100, ..PathFaults::default() });
         let lost = |letters: &str| lost_in(&all, &all_in_place(), [letters, "+++", "+++"]);
         assert_eq!([lost("--+"), lost("---")], [None, Some((0, 3))]);
@@ -189,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn only_servers_that_the_others_reach_have_time_unless_their_service_gives_them_none() {
+    fn grace_applies_only_if_others_reach_the_server() {
         let graces = |state: &ClusterState, d2: Option<&str>| {
             let (d1, d2, in_place) = (seen("--+"), d2.map(seen), all_in_place());
             let names = ["d1", "d2"].map(name::<NodeName>);
@@ -203,7 +205,7 @@ mod tests {
         assert!(!usual.is_zero());
         assert_eq!(graces(&state, Some("++-")), given(usual, usual));
         assert_eq!(graces(&state, Some("+?+")), given(usual, Duration::ZERO), "a server that has really failed does not wait");
-        assert_eq!(graces(&state, None), given(Duration::ZERO, Duration::ZERO), "nobody else asks");
+        assert_eq!(graces(&state, None), given(Duration::ZERO, Duration::ZERO), "no other checker");
         state.verdicts.insert(target("r1"), down());
         assert_eq!(graces(&state, Some("+++")), given(Duration::ZERO, usual), "r1 is down for the cluster");
         let none = with_path_faults(PathFaults { grace: Duration::ZERO, ..PathFaults::default() });
@@ -226,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn an_observation_of_another_address_is_no_witness() {
+    fn results_for_another_check_are_ignored() {
         let (mut d1, d2) = (seen("---"), seen("+++"));
         let (names, state, in_place) = (["d1", "d2"].map(name::<NodeName>), cluster(), all_in_place());
         let count = |d1: &BTreeMap<Target, Observation>, d2: &BTreeMap<Target, Observation>, live| {

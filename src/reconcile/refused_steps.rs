@@ -1,9 +1,10 @@
-//! What the kernel refuses of what is wanted. Until it is tried again it is known to be missing, and all else goes on. Pure.
+//! Remembers the steps that the kernel rejected, so that they wait for a retry without blocking
+//! other work. No I/O.
 
 use crate::kernel::{ServiceKey, Step, StepError, StepFailure};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The steps that the kernel refused when they were tried last.
+/// The steps that the kernel rejected in the last attempt.
 #[derive(Default)]
 pub(super) struct RefusedSteps {
     steps: BTreeMap<Step, StepError>,
@@ -11,7 +12,8 @@ pub(super) struct RefusedSteps {
 }
 
 impl RefusedSteps {
-    /// Those among the failures of a pass. A setting that cannot be set is one of them: in a container all sysctls may be read-only.
+    /// Collects them from a pass's failures. Failed settings count too, since all sysctls may be
+    /// read-only in a container.
     pub fn of(failures: &[StepFailure]) -> Self {
         let is_refused = |failure: &&StepFailure| {
             matches!((&failure.step, &failure.error), (_, StepError::Refused { .. }) | (Step::Setting(_), StepError::Failed(_)))
@@ -22,19 +24,22 @@ impl RefusedSteps {
         Self { steps, services }
     }
 
-    /// Whether it is one of them.
     pub fn has(&self, step: &Step) -> bool {
         self.steps.contains_key(step)
     }
 
-    /// Whether one of them changes this service, so that the kernel does not have it as it was wanted.
+    /// Returns true if a rejected step affects this service, so that the kernel's copy differs from
+    /// the desired one.
     pub fn concerns(&self, service: &ServiceKey) -> bool {
         self.services.contains(service)
     }
 
-    /// Those among the steps of a plan, as the failures that they were, and the steps that are left to do. What was refused is not held back where something new is to be
-    /// done about the same service: with another scheduler it can have its servers. Nor is it where that is about no service: a VIP goes on `lo` only if ARP is silenced
-    /// in the same go.
+    /// Splits a plan into the rejected steps, returned as their earlier failures, and the steps to
+    /// execute.
+    ///
+    /// A rejected step is retried if the plan has a new step for the same service: with another
+    /// scheduler its servers may be accepted. All non-IPVS steps count as one group, because a VIP
+    /// may go on `lo` only together with ARP suppression.
     pub fn hold_back(&self, planned: Vec<Step>) -> (Vec<StepFailure>, Vec<Step>) {
         let about = |step: &Step| step.ipvs().map(|step| *step.service());
         let anew: BTreeSet<Option<ServiceKey>> = planned.iter().filter(|step| !self.has(step)).map(about).collect();
@@ -54,7 +59,7 @@ mod tests {
     };
 
     #[test]
-    fn only_what_the_kernel_refused_is_held_back() {
+    fn only_rejected_steps_are_held_back() {
         let remove = |port| Step::Ipvs(IpvsStep::RemoveService(key(port)));
         let refused = StepFailure { step: remove(80), error: StepError::Refused { errno: 16, explained: "busy".to_owned() } };
         let lost = StepFailure { step: remove(81), error: StepError::Unanswered("too late".to_owned()) };
@@ -66,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_refused_is_tried_again_along_with_what_is_new_about_the_same() {
+    fn rejected_steps_are_retried_with_related_new_ones() {
         let add = |scheduler| Step::Ipvs(IpvsStep::AddService(key(80), ServiceOptions::plain(&scheduler, Family::V4)));
         let server = Step::Ipvs(IpvsStep::AddDest(key(80), dest(21), Dest::plain(Weight(1), ForwardMethod::Dr)));
         let silence = Step::Setting(SettingStep::Set(ARP_SILENCE[0].name.to_string(), "1".to_owned()));

@@ -1,4 +1,4 @@
-//! Finds the pools that cannot do without the healthy servers that flap damping holds back. Pure.
+//! Finds the pools that need the healthy servers that flap damping is holding back. No I/O.
 
 use super::{DirectorsDecisions, Presence, VipsReady};
 use crate::{

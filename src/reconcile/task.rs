@@ -1,5 +1,7 @@
-//! The loop: look at the kernel, decide, change it, report. At every change of the inputs, and every half second, since IPVS does not tell of
-//! changes that others make. Where reading all of it is dear, quick looks do, which read no more than what has changed.
+//! The reconcile loop: observe the kernel, decide, apply, report.
+//!
+//! It runs on every input change and every 500 ms, since IPVS sends no change notifications. For
+//! large tables a cheap drift check replaces the full read.
 
 use super::{
     Owned, ReconcileInputs, ReconcileNews, ReconcileReport,
@@ -25,22 +27,26 @@ use tokio::{sync::watch, task::yield_now, time::sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, trace};
 
-/// A change by somebody else is found and put back within this time.
+/// The polling interval, which bounds how long an external change lasts.
 pub const RESYNC: Duration = Duration::from_millis(500);
-/// While nothing changes, quick looks may take 1% of a processor, however large the tables are.
+/// When idle, drift checks may use 1% of a CPU, whatever the size of the tables.
 const LOOK_SHARE: u32 = 100;
-/// From the beginning of one pass to that of the next at least: a burst of changes is taken together. What concerns few services does not wait for that.
+/// The minimum interval between the starts of two passes, to batch bursts of changes. The fast path
+/// does not wait for it.
 const PASS_GAP: Duration = Duration::from_millis(20);
-/// After a failed step: the first retry. Later ones wait longer, but mostly no longer than [`RESYNC`], since other things may need to be put back.
+/// The first retry delay after a failed step. It doubles, usually up to [`POLL_INTERVAL`], since
+/// other drift may need reverting.
 const RETRY: Duration = Duration::from_millis(100);
-/// The longest wait while the kernel cannot be read at all, so that nothing can be done, and while all is as it should be but for what the kernel refuses.
+/// The maximum retry delay while the kernel is unreadable, or while only rejected steps remain.
 const RETRY_MOST: Duration = Duration::from_secs(5);
-/// So many times in a row a look at all of the kernel is broken off for news: a large table takes a minute to read.
+/// How many times in a row an input change may abort a full read. A large table takes a minute to
+/// read.
 const MOST_PUT_OFF: u32 = 10;
-/// So many services take long enough to hold up other tasks.
+/// From this many services on, computing the desired state would stall other tasks.
 const MANY_SERVICES: usize = 5000;
 
-/// Keeps the kernel as the inputs want it until cancelled; then stops without touching it. Returns also when the inputs' sender is gone.
+/// Reconciles the kernel with the inputs until cancelled or until their sender is dropped. Stopping
+/// leaves the kernel as it is.
 pub async fn run<P: DataPlane, C: Clock>(
     plane: P,
     owned: Owned,
@@ -50,7 +56,7 @@ pub async fn run<P: DataPlane, C: Clock>(
     cancel: CancellationToken,
 ) {
     let mut reconciler = Reconciler::new(plane, owned);
-    // When the next look is due if nothing changes.
+    // The time of the next drift check if nothing changes.
     let mut due = BootInstant::default();
     loop {
         let current = tokio::select! {
@@ -62,7 +68,8 @@ pub async fn run<P: DataPlane, C: Clock>(
         if !is_news && begun < due {
             let is_more_to_come = reconciler.slow_start.is_any_under_way() || reconciler.retry.is_some();
             let most = if is_more_to_come { RESYNC } else { Duration::MAX };
-            // The fan-out often passes on no more than what has gone ahead of it. Every arm is cancel-safe: a change that is not seen now is seen by the next `changed`.
+            // The dispatcher often only repeats a state that was already applied. Every arm is
+            // cancel-safe: the next `changed` sees a change that is missed here.
             tokio::select! {
                 () = cancel.cancelled() => return,
                 changed = news.changed() => if changed.is_err() { return },
@@ -71,9 +78,9 @@ pub async fn run<P: DataPlane, C: Clock>(
             continue;
         }
         if is_news {
-            // First of all: what follows takes the longer the more services there are.
+            // Try the fast path first: a full pass takes longer the more services there are.
             reconciler.go_ahead(&current, begun).await;
-            // All other tasks have waited for that.
+            // Let the tasks that were waiting run.
             yield_now().await;
         }
         let mut found = None;
@@ -81,7 +88,7 @@ pub async fn run<P: DataPlane, C: Clock>(
             found = tokio::select! {
                 () = cancel.cancelled() => return,
                 found = reconciler.look_quickly(&clock) => Some(found),
-                // Even a quick look takes long where the tables are large. It is cancel-safe.
+                // Even a drift check is slow on large tables. It is cancel-safe.
                 Ok(()) = news.changed() => continue,
             };
         }
@@ -91,12 +98,12 @@ pub async fn run<P: DataPlane, C: Clock>(
             reconciler.rest()
         } else {
             let observed = tokio::select! {
-                // Cancel-safe: looking changes nothing. Who withdraws this node does not wait until a large table is read.
+                // Reading is cancel-safe, so a withdrawal does not wait for a large table.
                 () = cancel.cancelled() => return,
                 observed = reconciler.look(&current, found, &clock, news.clone()) => observed,
             };
             let Some(observed) = observed else { continue };
-            // Not cancelled in the middle: every wait within has a deadline.
+            // Never cancelled midway. Every wait inside has a deadline.
             let next = reconciler.pass(&current, observed, begun, &clock).await;
             reconciler.handled = Some(current);
             next
@@ -109,7 +116,7 @@ pub async fn run<P: DataPlane, C: Clock>(
             let newer = tokio::select! {
                 () = cancel.cancelled() => return,
                 () = &mut gap => break,
-                // The next pass takes what has come and was not taken here.
+                // The next pass picks up any change that is missed here.
                 Ok(newer) = news.next() => newer,
             };
             if newer.may_act() {
@@ -125,22 +132,23 @@ struct Reconciler<P> {
     owned: Owned,
     report: ReconcileReport,
     known: KnownServices,
-    /// What the last pass was made with. `None`: something has gone ahead of the next one, which is to come even if that is taken back.
+    /// The inputs of the last pass. `None` after a fast-path change, which forces a pass even if
+    /// that change is undone.
     handled: Option<ReconcileInputs>,
-    /// What the kernel was brought to, but for what it refuses: any other difference from it is somebody else's doing.
+    /// The state that the kernel reached, except for rejected steps. Any other difference is drift.
     settled: Option<Desired>,
     refused: RefusedSteps,
     failing: FailingServices,
-    /// How many in a row.
+    /// Consecutive failed passes.
     failed_passes: u32,
-    /// When what has failed is tried again. `None`: nothing has failed.
+    /// The time of the next retry, or `None` if nothing has failed.
     retry: Option<BootInstant>,
     slow_start: SlowStart,
-    /// When the kernel was last looked at. `None`: what it has is not known.
+    /// The time of the last read or drift check. `None` if the kernel's state is unknown.
     looked: Option<BootInstant>,
-    /// For how long the last quick look that found nothing had the processor busy.
+    /// The CPU time of the last drift check that found nothing.
     look_cost: Duration,
-    /// How often news have put off a look at all of the kernel that had begun.
+    /// Consecutive full reads aborted by input changes.
     put_off: u32,
     log: PassLog,
 }
@@ -166,29 +174,30 @@ impl<P: DataPlane> Reconciler<P> {
         }
     }
 
-    /// For how long nobody looks at the kernel, if nothing changes.
+    /// The interval between drift checks when idle.
     fn rest(&self) -> Duration {
         RESYNC.max(self.look_cost * LOOK_SHARE)
     }
 
-    /// Whether there is something to do though the inputs are as they were.
+    /// Returns true if a pass is needed although the inputs are unchanged.
     fn is_due(&self, now: BootInstant) -> bool {
         self.slow_start.is_due(now) || self.retry.is_some_and(|at| at <= now)
     }
 
-    /// Whether the kernel is known to have what was wanted last, but for what it refuses.
+    /// Returns true if the kernel is known to have the last desired state, except for rejected
+    /// steps.
     fn is_settled(&self) -> bool {
         self.settled.is_some() && self.looked.is_some()
     }
 
-    /// What a quick look finds. It does only where the last pass has left everything as it should be, as far as the kernel lets it. Cancel-safe.
+    /// Runs a drift check, which is only meaningful once the kernel is settled. Cancel-safe.
     async fn look_quickly(&mut self, clock: &impl Clock) -> QuickLook {
         if !self.is_settled() {
             return QuickLook::Unknown;
         }
         let begun = clock.now();
         let (found, cost) = with_cost(self.plane.look_quickly()).await;
-        trace!(?found, ?cost, "looked at the kernel quickly");
+        trace!(?found, ?cost, "checked the kernel for drift");
         match found {
             QuickLook::Same => (self.looked, self.look_cost) = (Some(begun), cost),
             QuickLook::Changed => self.looked = Some(begun),
@@ -197,8 +206,9 @@ impl<P: DataPlane> Reconciler<P> {
         found
     }
 
-    /// What the kernel has, after a quick look has `found` this. Where there was none, there are news of the inputs: what the kernel had and what was
-    /// done to it since does for them, unless a look is overdue. `None`: more news came while all of the kernel was read, and do not wait for that.
+    /// Returns the kernel's state. `found` is the result of a drift check, or `None` after an input
+    /// change, in which case the cache is used unless a check is overdue. Returns `None` if another
+    /// input change aborted a full read.
     async fn look(
         &mut self,
         inputs: &ReconcileInputs,
@@ -209,7 +219,7 @@ impl<P: DataPlane> Reconciler<P> {
         let begun = clock.now();
         let found = match found {
             Some(found) => found,
-            // News that never end must not put off the look for ever.
+            // A steady stream of changes must not postpone drift checks forever.
             None if self.looked.is_some_and(|at| begun < at + self.rest() + RESYNC) => QuickLook::Same,
             None => self.look_quickly(clock).await,
         };
@@ -217,7 +227,8 @@ impl<P: DataPlane> Reconciler<P> {
             return Some(self.plane.recall(inputs.ipvs_use()).await);
         }
         let observed = tokio::select! {
-            // Cancel-safe: reading changes nothing, and news that are not seen here are seen by the next `changed`.
+            // Cancel-safe: reading changes nothing, and the next `changed` sees a change that is
+            // missed here.
             observed = self.plane.observe(inputs.ipvs_use()) => observed,
             Ok(()) = news.changed(), if self.looked.is_some() && self.put_off < MOST_PUT_OFF => {
                 self.put_off += 1;
@@ -229,7 +240,8 @@ impl<P: DataPlane> Reconciler<P> {
         Some(observed)
     }
 
-    /// Changes IPVS where these inputs concern few services. The pass that follows finds that done, does all else, and tries again what has failed.
+    /// The fast path: updates IPVS at once if the inputs affect only a few services. The following
+    /// pass does everything else and retries failures.
     async fn go_ahead(&mut self, inputs: &ReconcileInputs, now: BootInstant) {
         if !self.is_settled() {
             return;
@@ -242,7 +254,7 @@ impl<P: DataPlane> Reconciler<P> {
         }
         self.handled = None;
         let failures = self.execute(&steps).await;
-        info!(steps = steps.len(), failures = failures.len(), "changed few services in the kernel");
+        info!(steps = steps.len(), failures = failures.len(), "applied a small change to IPVS");
         if !failures.is_empty() {
             self.settled = None;
         }
@@ -257,7 +269,7 @@ impl<P: DataPlane> Reconciler<P> {
         failures
     }
 
-    /// One pass. Says when the next is due if nothing changes until then.
+    /// Runs one pass. Returns the delay until the next one if nothing changes.
     async fn pass(
         &mut self,
         inputs: &ReconcileInputs,
@@ -266,7 +278,7 @@ impl<P: DataPlane> Reconciler<P> {
         clock: &impl Clock,
     ) -> Duration {
         let (director, ipvs) = (inputs.roles.has(Role::Director), inputs.ipvs_use());
-        // Once its time has come, all that has failed is tried again.
+        // Once the retry time has come, all failed steps are tried again.
         self.retry = self.retry.filter(|at| now < *at);
         let observed = match observed {
             Ok(observed) => observed,
@@ -276,12 +288,14 @@ impl<P: DataPlane> Reconciler<P> {
         self.slow_start.note(&inputs.state.rules, &wanted.decisions, now);
         let mut problems = Vec::new();
         let owned = self.owned.claims().with(&wanted.claims);
-        // Before the first step that rests on it. A full disk is reported, but must not keep a dead server in.
+        // Record the claims before any step that depends on them. A full disk is reported, but must
+        // not keep a dead server in rotation.
         problems.extend(self.owned.set(owned.clone()).err().map(|error| with_sources(&error)));
         let planned = plan(&wanted, &observed, &owned);
         let (mut failures, steps) = if self.retry.is_some() { self.refused.hold_back(planned) } else { (Vec::new(), planned) };
         self.announce(&wanted, &observed, &steps, now);
-        // Steps change the tables that the plane remembers: nobody else has them then, so that they are not copied for it.
+        // Drop our reference to the cached tables first, so that executing steps does not copy
+        // them.
         let unchanged = steps.is_empty().then_some(observed);
         let failed = self.execute(&steps).await;
         let has_failed = !failed.is_empty();
@@ -308,10 +322,12 @@ impl<P: DataPlane> Reconciler<P> {
         self.report.own_decisions = own_decisions(inputs, &wanted.decisions);
         self.report.decisions = take(&mut wanted.decisions);
         self.refused = RefusedSteps::of(&failures);
-        // The kernel also refuses to change what somebody else has changed meanwhile: then there is something else to do.
+        // The kernel also rejects steps after a concurrent external change. A new plan then has
+        // other steps.
         let is_settled = !has_failed || plan(&wanted, &after, &owned).iter().all(|step| self.refused.has(step));
         self.settled = is_settled.then_some(wanted);
-        // What the kernel refuses breaks one service; the others are in place, and no director would do better.
+        // A rejected step breaks only one service, and no other director would do better, so it
+        // does not affect readiness.
         let is_lost =
             |failure: &&StepFailure| failure.step.ipvs().is_some() && !matches!(failure.error, StepError::Refused { .. });
         let is_tolerated = |failure: &StepFailure| self.report.ready && !self.failing.lasts(failure);
@@ -324,8 +340,8 @@ impl<P: DataPlane> Reconciler<P> {
         self.conclude(problems, clock.now())
     }
 
-    /// What the kernel should have, and what it has. Of many services that are new another thread works it out: nothing else of this process runs on this one
-    /// meanwhile.
+    /// Computes the desired state and passes `observed` through. A new revision with many services
+    /// is computed on a blocking thread, to keep the runtime responsive.
     async fn desired(&mut self, inputs: &ReconcileInputs, observed: KernelState, now: BootInstant) -> (Desired, KernelState) {
         let are_new = self.report.applied_revision != inputs.state.revision;
         if !are_new || inputs.state.rules.services.len() < MANY_SERVICES {
@@ -338,7 +354,8 @@ impl<P: DataPlane> Reconciler<P> {
         (done.0, done.1)
     }
 
-    /// The kernel could not be read. It forwards on as it is, so that readiness stays what it was; but one that has no IPVS forwards nothing, and there are services.
+    /// Handles a failed read. The kernel keeps forwarding, so readiness is unchanged, unless IPVS
+    /// itself is missing.
     fn blind(&mut self, error: &DataPlaneError, now: BootInstant) -> Duration {
         self.report.ready &= !matches!(error, DataPlaneError::NoIpvs { .. });
         self.looked = None;
@@ -359,7 +376,8 @@ impl<P: DataPlane> Reconciler<P> {
         self.retry.map_or(RESYNC, |at| RESYNC.min(at - now))
     }
 
-    /// After one more failed pass: for how long what has failed is not tried again, `most` at most. News that never end do not put that off.
+    /// Counts a failed pass and returns the retry delay, at most `limit`. Input changes never
+    /// postpone a scheduled retry.
     fn back_off(&mut self, most: Duration, now: BootInstant) -> Duration {
         self.failed_passes = self.failed_passes.saturating_add(1);
         let wait = most.min(RETRY * 2_u32.pow((self.failed_passes - 1).min(10)));
@@ -376,12 +394,12 @@ impl<P: DataPlane> Reconciler<P> {
                 && settled.settings == wanted.settings
         };
         let drifted = self.settled.as_ref().is_some_and(same);
-        // What the kernel refuses is missing still: nobody else has taken it away.
+        // Rejected steps are not drift: that state never existed.
         let others: Vec<&Step> = steps.iter().filter(|step| !self.refused.has(step)).collect();
         self.log.steps(&mut self.report, &others, observed, drifted, now);
     }
 
-    /// What left the rules, and of which the kernel has no trace any more, is no longer ours.
+    /// Drops claims that have left the configuration and no longer have any kernel state.
     fn forget_gone(&mut self, wanted: &Desired, after: &KernelState) -> Result<(), DataPlaneError> {
         let traces: BTreeSet<IpAddr> =
             after.services.keys().filter_map(ServiceKey::address).chain(after.lo_addresses.iter().copied()).collect();

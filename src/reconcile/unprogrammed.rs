@@ -1,4 +1,4 @@
-//! Which IPVS services of a VIP group the kernel does not take as the rules want them. Pure.
+//! Tracks the IPVS services of each VIP group that could not be programmed. No I/O.
 
 use super::desired::Desired;
 use crate::{
@@ -11,40 +11,42 @@ use std::{
     mem::take,
 };
 
-/// What fails in so many passes in a row speaks against a director: a lost race with a hand edit moves no VIP, whatever else fails all the time.
+/// Consecutive failed passes before a service counts against the director. Losing one race with a
+/// manual edit must not move a VIP.
 const LASTING: u32 = 3;
 
-/// In how many passes in a row something about an IPVS service has failed.
+/// Consecutive failed passes per IPVS service.
 #[derive(Default)]
 pub struct FailingServices(BTreeMap<ServiceKey, u32>);
 
 impl FailingServices {
-    /// Takes note of the failures of one more pass.
+    /// Records the failures of a pass.
     pub fn note(&mut self, failures: &[StepFailure]) {
         let former = take(&mut self.0);
         let failed = failures.iter().filter_map(|failure| failure.step.ipvs()).map(IpvsStep::service);
         self.0 = failed.map(|key| (*key, former.get(key).map_or(1, |passes| passes.saturating_add(1)))).collect();
     }
 
-    /// Whether this one of the failures noted last is about a service that has failed often enough to count.
+    /// Returns true if the failure's service has failed often enough to count.
     pub fn lasts(&self, failure: &StepFailure) -> bool {
         let passes = failure.step.ipvs().and_then(|step| self.0.get(step.service()));
         passes.is_some_and(|passes| *passes >= LASTING)
     }
 }
 
-/// A group whose services are not all in the kernel.
+/// A VIP group with services that could not be programmed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Unprogrammed {
-    /// The IPVS services of the group that are not as they should be.
+    /// The number of its IPVS services that differ from the desired state.
     pub failed: usize,
-    /// Its IPVS services, one for each address and service.
+    /// The total number of its IPVS services, one per address and service.
     pub services: usize,
     /// The first failure.
     pub why: String,
 }
 
-/// For each group with such services. A service that is to go, and does not, serves nobody worse.
+/// Groups the failures by VIP group. Ignores services that could not be removed, since they harm no
+/// client.
 pub fn unprogrammed<'a>(
     state: &ClusterState,
     wanted: &Desired,
@@ -70,7 +72,7 @@ pub fn unprogrammed<'a>(
             services: wanted.services.keys().filter(|key| is_of_it(key)).count(),
         })
     };
-    // Almost always there is none.
+    // Almost always empty.
     let groups = state.rules.vips.keys().filter(|_| !failed.is_empty());
     groups.filter_map(|name| Some((name.clone(), of_group(name)?))).collect()
 }
@@ -96,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn the_services_of_a_group_that_fail_are_counted_once_each() {
+    fn failed_services_are_counted_once() {
         let options = ServiceOptions::plain(&Scheduler::Rr, Family::V4);
         let service = || IpvsService { options: options.clone(), dests: BTreeMap::new() };
         let wanted = Desired { services: [80, 81, 82].map(|port| (key(port), service().into())).into(), ..Desired::default() };
@@ -109,7 +111,7 @@ mod tests {
         let one = found(vec![add(81), edit(81), add(80)]);
         let why = format!("cannot {}: no such scheduler (errno 2)", add(81));
         assert_eq!(one, [(vip_name(), Unprogrammed { failed: 2, services: 3, why })].into());
-        // Neither what is to go nor what is no service.
+        // Removals and non-IPVS steps do not count.
         assert_eq!(
             found(vec![Step::Ipvs(IpvsStep::RemoveService(key(99))), Step::Address(AddressStep::Add(vip()))]),
             BTreeMap::new()
@@ -117,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn what_fails_once_is_not_taken_for_lasting_because_something_else_is() {
+    fn failures_are_counted_per_service() {
         let remove = |port| refused(Step::Ipvs(IpvsStep::RemoveService(key(port))));
         let mut failing = FailingServices::default();
         let mut lasting = |ports: &[u16]| {

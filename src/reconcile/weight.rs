@@ -1,5 +1,5 @@
-//! Decides with which weight a real server takes part while its pool has it in: what an administrator says goes before what its check tells, and that before
-//! the rules; its own agent may ask for less. Pure.
+//! Determines a real server's weight. An administrator's setting overrides a check's, which
+//! overrides the configuration. A local override can only lower the result. No I/O.
 
 use crate::{
     model::{Halt, RealServer, Weight},
@@ -10,20 +10,19 @@ use crate::{
 /// A server's share of new connections.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Share {
-    /// 0: no new connections.
+    /// 0 means no new connections.
     pub(super) weight: Weight,
-    /// What else than the rules has decided it, in words.
+    /// The source of the weight, unless it is the configuration.
     pub(super) why: Option<&'static str>,
 }
 
 impl Share {
-    /// Whether the server gets new connections.
     pub(super) const fn takes_new(self) -> bool {
         self.weight.0 > 0
     }
 }
 
-/// The share of a server, whatever its health and its check. `None`: an administrator has disabled it.
+/// A server's share regardless of health and checks. `None` if an administrator has disabled it.
 pub(super) fn share(state: &ClusterState, target: &Target, server: &RealServer) -> Option<Share> {
     let said = state.maintenance.get(target).copied().unwrap_or_default();
     match (said.halt.map(|halt| halt.value), said.weight) {
@@ -34,21 +33,21 @@ pub(super) fn share(state: &ClusterState, target: &Target, server: &RealServer) 
     }
 }
 
-/// The same with the weight that its check or its own agent tells (`told`). Until that is known, a server keeps the weight that the kernel has for it (`present`), so that an agent
-/// that restarts changes nothing.
+/// Applies the weight reported by checks or by a local override. Until a check reports one, the
+/// server keeps its kernel weight (`present`), so that restarting the agent changes nothing.
 pub(super) fn with_told(share: Share, told: ToldWeight, present: Option<Weight>) -> Share {
     let is_settled = share.why.is_some() || !share.takes_new();
     let share = match told.by_checks.or(present).filter(|weight| !is_settled && *weight != share.weight) {
-        Some(weight) => Share { weight, why: Some("weight told by its check") },
+        Some(weight) => Share { weight, why: Some("weight set by its health check") },
         None => share,
     };
     match told.by_own_agent.filter(|weight| *weight < share.weight) {
-        Some(weight) => Share { weight, why: Some("weight told by its own agent") },
+        Some(weight) => Share { weight, why: Some("weight lowered by its own agent") },
         None => share,
     }
 }
 
-/// Whether nothing that an administrator or the rules say keeps new connections from a server.
+/// Returns true unless an administrator or the configuration keeps new connections from the server.
 pub fn takes_new(state: &ClusterState, target: &Target, server: &RealServer) -> bool {
     share(state, target, server).is_some_and(Share::takes_new)
 }
@@ -58,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_check_tells_the_weight_where_nobody_else_has_settled_it() {
+    fn check_weight_applies_unless_overridden() {
         let weigh = |own: u16, why, told: Option<u16>, present: Option<u16>| {
             let told = ToldWeight { by_checks: told.map(Weight), by_own_agent: None };
             let share = with_told(Share { weight: Weight(own), why }, told, present.map(Weight));
@@ -70,17 +69,17 @@ mod tests {
         assert_eq!(weigh(7, None, None, Some(9)), (9, true));
         assert_eq!(weigh(7, None, None, None), (7, false));
         assert_eq!(weigh(7, Some("weight set by an administrator"), Some(3), Some(3)), (7, true));
-        assert_eq!(weigh(0, None, Some(3), Some(3)), (0, false), "who has weight 0 in the rules gets nothing");
+        assert_eq!(weigh(0, None, Some(3), Some(3)), (0, false), "a configured weight of 0 stays 0");
     }
 
     #[test]
-    fn a_servers_own_agent_may_ask_for_less_and_for_no_more() {
+    fn local_override_can_only_lower_the_weight() {
         let weigh = |own, why, by_checks: Option<u16>, asked| {
             let told = ToldWeight { by_checks: by_checks.map(Weight), by_own_agent: Some(Weight(asked)) };
             with_told(Share { weight: Weight(own), why }, told, None).weight.0
         };
         let administrator = Some("weight set by an administrator");
         assert_eq!([weigh(7, None, None, 0), weigh(7, None, None, 9), weigh(7, administrator, None, 3)], [0, 7, 3]);
-        assert_eq!([weigh(7, None, Some(2), 3), weigh(7, None, Some(9), 8)], [2, 8], "its check has told another one");
+        assert_eq!([weigh(7, None, Some(2), 3), weigh(7, None, Some(9), 8)], [2, 8], "with a weight from its check");
     }
 }

@@ -1,4 +1,4 @@
-//! By which ports a real server's answers are known that must go back through the director. Pure.
+//! The source ports that identify a NAT server's responses. No I/O.
 
 use super::DesiredInput;
 use crate::{
@@ -6,21 +6,22 @@ use crate::{
     model::{Listener, PortRange, Protocol, RealServer, Service},
 };
 
-/// The kernel takes no range of a policy rule that ends with the last port (`fib_rule_port_range_valid` in include/net/fib_rules.h).
+/// Policy rules reject a range that ends at 65535 (`fib_rule_port_range_valid` in
+/// include/net/fib_rules.h).
 const EVERY: PortRange = PortRange { first: 1, last: 65534 };
 const SSH: u16 = 22;
-/// The kernel's own default for [`LOCAL_PORTS`].
+/// The kernel's default for [`LOCAL_PORTS`].
 const LOCAL: PortRange = PortRange { first: 32768, last: 60999 };
 
-/// Whether the service names no port by which its answers could be known.
+/// Returns true if neither the service nor the server names a port.
 pub(super) fn is_of_all_ports(service: &Service, own: &RealServer) -> bool {
     own.port.is_none() && service.listener.first_port().is_none()
 }
 
-/// The protocols and ports that the server's answers come from.
+/// The protocols and ports that the server responds from.
 ///
-/// Where the service names none, they are all but those by which this machine speaks for itself: connections that it opens, its agent's, and SSH, by which people
-/// reach it while nobody holds the VIP.
+/// If none is named, these are all ports except the ephemeral range, the agent's and SSH. The node
+/// must stay reachable and able to vote while no director holds the VIP.
 pub(super) fn answers(input: &DesiredInput<'_>, service: &Service, own: &RealServer) -> Vec<(Protocol, PortRange)> {
     let ranges = match (own.port, &service.listener) {
         (Some(port), _) => vec![PortRange { first: port, last: port }],
@@ -39,14 +40,14 @@ pub(super) fn answers(input: &DesiredInput<'_>, service: &Service, own: &RealSer
     protocols.into_iter().flat_map(|protocol| ranges.iter().map(move |ports| (protocol, *ports))).collect()
 }
 
-/// The ports that the kernel gives to connections which this machine opens.
+/// The ephemeral port range.
 fn local_ports(input: &DesiredInput<'_>) -> PortRange {
     let range = input.observed.settings.get(LOCAL_PORTS).and_then(|value| value.split_once(' '));
     let range = range.and_then(|(first, last)| Some(PortRange { first: first.parse().ok()?, last: last.parse().ok()? }));
     range.unwrap_or(LOCAL)
 }
 
-/// What is left of a range.
+/// Subtracts `excluded` from `range`.
 fn without(range: PortRange, kept: PortRange) -> impl Iterator<Item = PortRange> {
     let below = PortRange { last: range.last.min(kept.first.saturating_sub(1)), ..range };
     let above = PortRange { first: range.first.max(kept.last.saturating_add(1)), ..range };
@@ -58,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_kept_leaves_the_ports_below_and_above_it() {
+    fn subtraction_keeps_ports_below_and_above() {
         let range = |first, last| PortRange { first, last };
         let left = |kept| without(range(10, 20), kept).collect::<Vec<_>>();
         assert_eq!(left(range(12, 13)), [range(10, 11), range(14, 20)]);

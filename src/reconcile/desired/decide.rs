@@ -1,4 +1,4 @@
-//! Decides which real servers of a service this director forwards to, and why. Pure.
+//! Decides which real servers of a service this director forwards to, and why. No I/O.
 
 use super::{
     DesiredInput,
@@ -17,12 +17,12 @@ use crate::{
 };
 use arcstr::ArcStr;
 
-/// All servers of a service that this director forwards to nobody.
+/// Marks all servers out, for a service that this director does not forward.
 pub(super) fn not_holder(service: &Service) -> Vec<Decision> {
     decisions(service, |_| (Presence::Out(OutReason::NotHolder), String::new()))
 }
 
-/// Every server of a service that this director forwards, in or out, and the service's sorry server, if it is its turn.
+/// Decides each server's state, and returns the sorry server if it should receive traffic.
 pub(super) fn decide<'a>(
     input: &DesiredInput<'_>,
     service: &'a Service,
@@ -35,13 +35,13 @@ pub(super) fn decide<'a>(
     if let Some(how) = &gives_way {
         pool::give_way(how, &mut decisions);
     }
-    // Path faults empty a pool only in favour of a server that this director reaches.
+    // Path faults may empty a pool only in favour of a server that this director can reach.
     let least = usize::from(was_serving && gives_way.is_none());
     pool::keep_floor(input, service, least, |server| takes_new_in_kernel(input, server, keys), &mut decisions);
     for decision in decisions.iter_mut().filter(|decision| pool::is_inhibited(service, decision)) {
-        decision.add_reason("it stays in IPVS with weight 0, so that its connections live on (`inhibit`)");
+        decision.add_reason("kept in IPVS with weight 0 so that its connections survive (`inhibit`)");
     }
-    // Beside one that is down and kept in, a server that has come back is to get all it can take.
+    // Skip slow start while a down server is kept in: a recovered server should take all it can.
     if !decisions.iter().any(|decision| matches!(decision.presence, Presence::Spared { .. })) {
         let percents = slow_starts(input, service, keys, &decisions);
         decisions.iter_mut().zip(percents).for_each(|(decision, percent)| decision.slow_start = percent);
@@ -50,7 +50,7 @@ pub(super) fn decide<'a>(
     (decisions, sorry)
 }
 
-/// The hundredths of its weight that each server is to have; `None`: all.
+/// The slow start percentage of each server. `None` means full weight.
 fn slow_starts(input: &DesiredInput<'_>, service: &Service, keys: &[ServiceKey], decisions: &[Decision]) -> Vec<Option<u8>> {
     if input.slow_start.is_new() && service.when_down.slow_start.is_some() {
         let in_kernel = |decision: &Decision| {
@@ -59,7 +59,7 @@ fn slow_starts(input: &DesiredInput<'_>, service: &Service, keys: &[ServiceKey],
             percent_of_kernel(service, decision.presence.weight()?, dest.weight)
         };
         let percents: Vec<Option<u8>> = decisions.iter().map(in_kernel).collect();
-        // Where nobody has all of its weight, the kernel has those of other rules.
+        // If no server has its full weight, the kernel's weights come from another configuration.
         if decisions.iter().zip(&percents).any(|(decision, percent)| pool::takes_new(decision) && percent.is_none()) {
             return percents;
         }
@@ -89,13 +89,13 @@ fn takes_new_in_kernel(input: &DesiredInput<'_>, server: &RealServer, keys: &[Se
 
 fn weight_in_kernel(input: &DesiredInput<'_>, service: &Service, server: &RealServer, keys: &[ServiceKey]) -> Option<Weight> {
     if input.slow_start.is_under_way(&target(service, server)) {
-        return None; // the kernel has a part of it
+        return None; // the kernel has only part of the weight
     }
     let dest = |key: &ServiceKey| input.in_kernel(key)?.dests.get(&dest_key(server, key));
     keys.iter().find_map(dest).map(|dest| weight_of_kernel(service, dest.weight))
 }
 
-/// Decides by what an administrator says, by the verdict, and by what the server's own agent says.
+/// Decides from the administrative state, the verdict and the server's VIP readiness.
 fn judge(input: &DesiredInput<'_>, service: &Service, server: &RealServer, keys: &[ServiceKey]) -> (Presence, String) {
     let target = target(service, server);
     let Some(share) = weight::share(&input.state, &target, server) else {
@@ -106,8 +106,8 @@ fn judge(input: &DesiredInput<'_>, service: &Service, server: &RealServer, keys:
     let share = weight::with_told(share, input.weights.get(&target).copied().unwrap_or_default(), present);
     let (weight, by_hand) = (share.weight, share.why.map(|why| format!("; {why}")).unwrap_or_default());
     let keep = |out: OutReason| {
-        let reason = format!("{out}; kept in as it was{by_hand}");
-        // Where it was for a failure, it stays without new connections.
+        let reason = format!("{out}; previous state kept{by_hand}");
+        // A server that was inhibited stays at weight 0.
         let was_inhibited = service.when_down.inhibit && !takes_new_in_kernel(input, server, keys);
         let weight = if was_inhibited { Weight(0) } else { weight };
         if is_in_kernel(input, server, keys) { (Presence::Kept { weight }, reason) } else { (Presence::Out(out), String::new()) }
@@ -115,7 +115,7 @@ fn judge(input: &DesiredInput<'_>, service: &Service, server: &RealServer, keys:
     let heard = input.heard_verdicts.get(&target);
     let health = match (service.is_checked(server), heard.or_else(|| input.state.verdicts.get(&target))) {
         (false, _) => "no check",
-        (true, Some((Verdict::Up, _))) if heard.is_some() => "up for the observers that are heard, while there is no leader",
+        (true, Some((Verdict::Up, _))) if heard.is_some() => "up according to the reachable checkers (no leader)",
         (true, Some((Verdict::Up, _))) => "up",
         (true, Some((Verdict::Down, votes))) => return (Presence::Out(OutReason::Down(votes.text.clone())), String::new()),
         (true, None) => return keep(OutReason::NotJudged),
@@ -125,7 +125,7 @@ fn judge(input: &DesiredInput<'_>, service: &Service, server: &RealServer, keys:
     } else {
         let Some(node) = input.state.node_of(server) else { return (Presence::Out(OutReason::NoAgent), String::new()) };
         match input.in_place.get(&node.name).and_then(|word| word.get(&service.vip)) {
-            Some(Ok(())) => "VIP in place",
+            Some(Ok(())) => "VIP ready",
             Some(Err(why)) => return (Presence::Out(OutReason::VipNotInPlace(why.clone())), String::new()),
             None => return keep(OutReason::NoWord(node.name.clone())),
         }
@@ -133,10 +133,9 @@ fn judge(input: &DesiredInput<'_>, service: &Service, server: &RealServer, keys:
     (Presence::In { weight }, format!("{health}, {place}{by_hand}"))
 }
 
-/// Invariant 4: a director leaves out a server that it cannot reach itself, whatever others find.
-/// It never leaves out the whole pool: if it reaches none of the servers, not even one that is out,
-/// the fault is more likely its own. Where it alone does not reach most of a pool, it leaves out
-/// none of it. Such a fault has time to pass first, as its service says.
+/// Takes out servers that this director cannot reach, regardless of the verdict, once
+/// `path_fault_grace` has passed. Never empties the pool: if it reaches no server at all, the fault
+/// is probably its own. If only this director cannot reach most of a pool, it keeps all servers.
 fn leave_out_path_faults(input: &DesiredInput<'_>, service: &Service, decisions: &mut [Decision]) {
     let fault = |decision: &Decision| pool::own_result(input, service, decision, Finding::Down).map(|own| own.reason.to_string());
     let keeps_all = input.kept_whole.contains(&service.name);
@@ -146,22 +145,23 @@ fn leave_out_path_faults(input: &DesiredInput<'_>, service: &Service, decisions:
         let Some(reason) = fault(decision) else { continue };
         if keeps_all {
             decision.add_reason(format_args!(
-                "this director alone cannot reach it ({reason}), nor most of this pool: it keeps it in, and leaves the VIP to another director"
+                "only this director cannot reach it ({reason}) or most of the pool: keeping it in and failing the VIP over"
             ));
         } else if input.in_grace.contains(&decision.target) {
             let grace = DurationText(service.when_down.path_faults.grace);
             decision.add_reason(format_args!(
-                "this director alone cannot reach it ({reason}), and leaves it out if that lasts for {grace} (`path_fault_grace`)"
+                "only this director cannot reach it ({reason}): it will be taken out after {grace} (`path_fault_grace`)"
             ));
         } else if some_remain {
             decision.take_out(OutReason::PathFault(reason));
         } else {
-            decision.add_reason(format_args!("this director cannot reach it ({reason}), but it would be left with none"));
+            decision.add_reason(format_args!("unreachable from this director ({reason}), but kept in because no other server is reachable"));
         }
     }
 }
 
-/// A decision for each server. `judge` says why one is in; why one is out is part of its presence.
+/// Builds a decision for each server. `evaluate` gives the reason for a server that is in, and
+/// `OutReason` for one that is out.
 fn decisions(service: &Service, judge: impl Fn(&RealServer) -> (Presence, String)) -> Vec<Decision> {
     let mut reason = ArcStr::new();
     let decide = |server: &RealServer| {

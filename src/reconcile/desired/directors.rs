@@ -1,4 +1,4 @@
-//! What directors decide, as far as a node knows that does not forward. Pure.
+//! Predicts the directors' decisions on a node that does not forward. No I/O.
 
 use super::{
     DesiredInput, VipsReady, decide,
@@ -24,8 +24,8 @@ impl ReconcileInputs {
     pub fn of_any_director(state: Arc<ClusterState>, in_place: BTreeMap<NodeName, VipsReady>, weights: Arc<ToldWeights>) -> Self {
         Self {
             loaded: true,
-            roles: Roles::new([Role::Director]).expect("it is a role"),
-            // No server of a pool is there.
+            roles: Roles::new([Role::Director]).expect("the set of roles is not empty"),
+            // An address that matches no server.
             address: Ipv4Addr::UNSPECIFIED.into(),
             state,
             in_place: Arc::new(in_place),
@@ -49,12 +49,12 @@ impl ReconcileInputs {
 pub struct DirectorsDecisions(ReconcileInputs);
 
 impl DirectorsDecisions {
-    /// With what gossip says of VIPs and weights.
+    /// Uses VIP readiness and weights from gossip.
     pub fn new(state: &ClusterState, in_place: BTreeMap<NodeName, VipsReady>, weights: &ToldWeights) -> Self {
         Self(ReconcileInputs::of_any_director(Arc::new(state.clone()), in_place, Arc::new(weights.clone())))
     }
 
-    /// Those on the servers of a service, in the order of their names.
+    /// The decisions for a service's servers, sorted by name.
     pub fn of(&self, service: &Service) -> Vec<Decision> {
         let (observed, slow_start) = (KernelState::default(), SlowStart::default());
         let (inputs, now, rests_on_kernel) = (&self.0, BootInstant::default(), Cell::new(false));

@@ -1,4 +1,5 @@
-//! Remembers what each service came to, so that a change costs what the services cost that it touches, however many others there are. Pure.
+//! Caches each service's desired state, so that a change costs only as much as the services that it
+//! touches. No I/O.
 
 use super::{Desired, DesiredInput, Part, desired, forward, with_settings};
 use crate::{
@@ -16,23 +17,20 @@ use std::{
     net::IpAddr,
 };
 
-/// A change of more services than that is left to [`KnownServices::desired`].
+/// Changes to more services than this skip the fast path and go through [`ServiceCache::desired`].
 const FEW: usize = 16;
 
-/// What the services came to last.
+/// The last computed plan of each service.
 #[derive(Default)]
 pub struct KnownServices {
     from: Option<Basis>,
     parts: BTreeMap<ServiceName, Part>,
 }
 
-/// What was wanted of an IPVS service last, and what is now.
+/// The previous and the new desired state of an IPVS service.
 pub struct ChangedService {
-    /// Which.
     pub key: ServiceKey,
-    /// As it was.
     pub from: Shared<IpvsService>,
-    /// As it is to be.
     pub to: Shared<IpvsService>,
 }
 
@@ -42,7 +40,7 @@ struct Basis {
 }
 
 impl KnownServices {
-    /// What this node's kernel should have.
+    /// Computes the desired state, reusing the plans of untouched services.
     pub fn desired(
         &mut self,
         inputs: &ReconcileInputs,
@@ -66,8 +64,9 @@ impl KnownServices {
         desired(&input, self.parts.values())
     }
 
-    /// What these inputs make of the services that they touch, without a look at any other; from then on that is what those services came to last. `None`, and nothing is
-    /// noted, where IPVS services are to come or go, where other settings are needed first, and where the answer rests on what the kernel has.
+    /// The fast path: recomputes and caches only the touched services. Returns `None` and changes
+    /// nothing if IPVS services are added or removed, if settings must change first, or if the
+    /// result depends on the kernel's state.
     pub fn change_few(
         &mut self,
         inputs: &ReconcileInputs,
@@ -107,9 +106,9 @@ impl KnownServices {
 }
 
 impl Basis {
-    /// The services that may come to something else now; `None`: all.
+    /// The services whose plans may have changed, or `None` for all.
     fn touched<'a>(&'a self, inputs: &'a ReconcileInputs, observed: &KernelState) -> Option<BTreeSet<&'a ServiceName>> {
-        // Named one by one, so that the next input is not forgotten here.
+        // Destructure exhaustively, so that a new input cannot be forgotten here.
         let ReconcileInputs {
             loaded: _,
             roles,
@@ -148,7 +147,7 @@ impl Basis {
     }
 }
 
-/// The keys, targets or services, of which the two say different things.
+/// The keys that are in only one map or have different values.
 fn differing<'a, K: Ord, V: PartialEq>(one: &'a BTreeMap<K, V>, other: &'a BTreeMap<K, V>) -> impl Iterator<Item = &'a K> {
     let is_same = std::ptr::eq(one, other);
     let (mut one, mut other) =

@@ -1,4 +1,4 @@
-//! What becomes of a pool whose servers fail: how many stay in all the same, and when the sorry server takes over. Pure.
+//! Handles failing pools: the minimum number of active servers, and the sorry server. No I/O.
 
 use super::{
     DesiredInput,
@@ -11,23 +11,26 @@ use crate::{
     verdict::{Finding, Observation, asked},
 };
 
-/// Takes out all servers that get new connections: the service has lost its quorum, `how` says by what, and its sorry server is to answer instead.
+/// Takes out all servers that get new connections, because the service is below its quorum. `how`
+/// has the details.
 pub(super) fn give_way(how: &str, decisions: &mut [Decision]) {
     for decision in decisions.iter_mut().filter(|decision| takes_new(decision)) {
         decision.take_out(OutReason::QuorumLost(how.to_owned()));
     }
 }
 
-/// Whether a server gets new connections.
+/// Returns true if the server gets new connections.
 pub(super) fn takes_new(decision: &Decision) -> bool {
     decision.presence.weight().is_some_and(|weight| weight.0 > 0)
 }
 
-/// Takes failed servers back in until the pool has its floor, and `least` servers: a check that is
-/// wrong everywhere must not empty it. Servers that an administrator has taken out do not count.
+/// Brings failed servers back until the pool has its `floor` and at least `minimum` servers: a
+/// check that is wrong everywhere must not empty it. Servers that an administrator has taken out do
+/// not count.
 ///
-/// The order is: servers that are up with weight 0 by their checks, servers that pass this director's
-/// own probe, then those that the kernel still sends to, so that their connections live on.
+/// The order is: servers that are up but weighted 0 by their checks, servers that pass this
+/// director's own probe, then those that the kernel still sends to, so that their connections
+/// survive.
 pub(super) fn keep_floor(
     input: &DesiredInput<'_>,
     service: &Service,
@@ -42,7 +45,8 @@ pub(super) fn keep_floor(
         return;
     }
     let has_failed = |decision: &Decision| match &decision.presence {
-        // Its weight is above 0 by the rules and by administrators, so that its check has told this one.
+        // Only servers with a configured weight above 0 become candidates, so this 0 comes from a
+        // check.
         Presence::In { weight } | Presence::Kept { weight } => weight.0 == 0,
         Presence::Out(why) => matches!(why, OutReason::Down(_) | OutReason::PathFault(_)),
         Presence::Spared { .. } => false,
@@ -59,12 +63,12 @@ pub(super) fn keep_floor(
         (is_out, is_out && !can_stand_in(input, service, decision), !in_kernel(&service.servers[&decision.target.server]))
     });
     for (decision, weight) in candidates.into_iter().take(count) {
-        decision.add_reason("kept in, or too few servers of this pool would remain (`floor`)");
+        decision.add_reason("still receiving traffic because too few servers would remain (`floor`)");
         decision.presence = Presence::Spared { weight };
     }
 }
 
-/// Whether a server is out by its verdict, or for lack of one, but passes this director's own probe.
+/// Returns true if a server is down or has no verdict, but passes this director's own probe.
 pub(super) fn can_stand_in(input: &DesiredInput<'_>, service: &Service, decision: &Decision) -> bool {
     let passes = |finding| own_result(input, service, decision, finding).is_some();
     matches!(decision.presence, Presence::Out(OutReason::Down(_) | OutReason::NotJudged))
@@ -72,7 +76,8 @@ pub(super) fn can_stand_in(input: &DesiredInput<'_>, service: &Service, decision
         && floor_weight(input, service, decision).is_some()
 }
 
-/// This director's own result for a server, if it is `finding` and of the present check.
+/// This director's own result for a server, if it equals `finding` and belongs to the current
+/// check.
 pub(super) fn own_result<'a>(
     input: &'a DesiredInput<'_>,
     service: &Service,
@@ -83,31 +88,32 @@ pub(super) fn own_result<'a>(
     (asked(service, &service.servers[&decision.target.server]) == Some(own.fingerprint)).then_some(own)
 }
 
-/// The weight with which the floor would keep a server; `None` if it cannot take traffic.
+/// The weight with which the floor would keep a server, or `None` if it cannot take traffic.
 fn floor_weight(input: &DesiredInput<'_>, service: &Service, decision: &Decision) -> Option<Weight> {
     let server = &service.servers[&decision.target.server];
     full_weight(input, service, server).filter(|_| has_vip(input, service, server))
 }
 
-/// A server's weight by the rules and by administrators; `None` if that gives it no new connections.
+/// A server's configured or administratively set weight. `None` if it gets no new connections.
 fn full_weight(input: &DesiredInput<'_>, service: &Service, server: &RealServer) -> Option<Weight> {
     share(&input.state, &target(service, server), server).filter(|share| share.takes_new()).map(|share| share.weight)
 }
 
-/// Whether a server that has failed, or gives way to the sorry server, stays in IPVS with weight 0.
+/// Returns true if a server that is out stays in IPVS with weight 0 (`inhibit`).
 pub(super) fn is_inhibited(service: &Service, decision: &Decision) -> bool {
     let stays =
         matches!(decision.presence, Presence::Out(OutReason::Down(_) | OutReason::PathFault(_) | OutReason::QuorumLost(_)));
     service.when_down.inhibit && stays
 }
 
-/// Nothing that says that packets would come to nobody there.
+/// Returns true if the server is agentless or reports its VIP as ready.
 fn has_vip(input: &DesiredInput<'_>, service: &Service, server: &RealServer) -> bool {
     let word = || input.in_place.get(&input.state.node_of(server)?.name)?.get(&service.vip);
     server.agentless || matches!(word(), Some(Ok(())))
 }
 
-/// The sorry server, if it is its turn: all others are known to take no traffic, or the service has lost its quorum and `gives_way`.
+/// Returns the sorry server if no other server takes traffic. Servers of unknown state block it,
+/// unless the service is below its quorum.
 pub(super) fn sorry_server<'a>(service: &'a Service, gives_way: bool, decisions: &mut [Decision]) -> Option<&'a RealServer> {
     let server = service.when_down.sorry_server.as_ref()?;
     let takes_none = |decision: &Decision| match &decision.presence {
@@ -118,6 +124,6 @@ pub(super) fn sorry_server<'a>(service: &'a Service, gives_way: bool, decisions:
     if !decisions.iter().all(takes_none) {
         return None;
     }
-    decisions.iter_mut().for_each(|decision| decision.add_reason(format_args!("the sorry server {} answers", server.address)));
+    decisions.iter_mut().for_each(|decision| decision.add_reason(format_args!("traffic goes to the sorry server {}", server.address)));
     Some(server)
 }

@@ -34,19 +34,18 @@ static REFLECT_MARKS: Setting = Setting {
     must_be: true,
 };
 
-/// The responses from an endpoint must pass the holder of a VIP group.
+/// A requirement that an endpoint's responses return through the holder of a VIP group.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Return {
     /// The source of the responses.
     pub endpoint: Endpoint,
     /// The group's address on this server's network.
     pub gateway: IpAddr,
-    /// The group.
     pub group: VipName,
 }
 
 impl Return {
-    /// Whether the kernel routes these responses, by mark or by source port.
+    /// Returns true if the kernel routes these responses, by mark or by source port.
     pub fn is_in_place(&self, kernel: &KernelState) -> bool {
         let filter = kernel.return_path.filters.get(&Family::of(&self.gateway));
         let service = filter.and_then(|filter| service_of(filter, &self.endpoint));
@@ -56,7 +55,7 @@ impl Return {
     }
 }
 
-/// Adds all that these returns need.
+/// Adds the filters, routes and settings for `returns`.
 pub(super) fn add(input: &DesiredInput<'_>, returns: &BTreeSet<Return>, desired: &mut Desired) {
     if let Some(FilterLimit::NoNftables(_)) = input.observed.return_path.limit {
         desired.reply_routes.extend(returns.iter().flat_map(by_source_port));
@@ -83,7 +82,7 @@ pub(super) fn add(input: &DesiredInput<'_>, returns: &BTreeSet<Return>, desired:
 struct Planner<'a> {
     input: &'a DesiredInput<'a>,
     family: Family,
-    /// In order, and not empty.
+    /// Sorted and not empty.
     returns: &'a [&'a Return],
     installed: Option<&'a ReplyFilter>,
     marks: Marks,
@@ -99,7 +98,7 @@ impl Planner<'_> {
         let known: BTreeMap<NodeName, FilteredDirector> =
             directors.iter().filter_map(|name| Some(((*name).clone(), self.director(name, tracks)?))).collect();
         let networks = self.networks();
-        // The master of a virtual router may be a keepalived, which is no member.
+        // The VRRP master may be a keepalived, which is not a member.
         let has_vrrp = self.returns.iter().any(|one| state.rules.vips.get(&one.group).is_some_and(|group| group.vrrp.is_some()));
         let other_senders = if directors.iter().all(|name| self.is_identified(name)) && !has_vrrp {
             OtherSenders::Direct
@@ -127,13 +126,14 @@ impl Planner<'_> {
         }
     }
 
-    /// One entry per endpoint. `reserved`: how many marks must remain for directors.
+    /// One entry per endpoint. Leaves `reserved` marks free for directors.
     fn services(&mut self, reserved: usize) -> Vec<FilteredService> {
         let shared = shared_endpoints(self.returns);
         let mut services = Vec::new();
         for same in self.returns.chunk_by(|one, next| one.endpoint == next.endpoint) {
             let endpoint = same[0].endpoint;
-            // Flows that began before a second group came are not tracked, so the default stays.
+            // Flows that began before a second group was added are not tracked, so keep the default
+            // gateway.
             let former = self.installed.and_then(|filter| service_of(filter, &endpoint)?.default);
             let is_former = |one: &&&Return| former.is_some() && self.marks.installed.get(&one.gateway) == former.as_ref();
             let gateway = same.iter().find(is_former).unwrap_or(&same[0]).gateway;
@@ -143,7 +143,7 @@ impl Planner<'_> {
         services
     }
 
-    /// Whether all of a director's frames are sure to come from one of its known MAC addresses.
+    /// Returns true if all of a director's frames come from one of its known MAC addresses.
     fn is_identified(&self, name: &NodeName) -> bool {
         let was_identified =
             |filter: &ReplyFilter| filter.other_senders == OtherSenders::Direct && filter.directors.contains_key(name);
@@ -153,7 +153,8 @@ impl Planner<'_> {
         }
     }
 
-    /// A director that is not heard, as after a restart of this agent, stays as it is installed.
+    /// A director that gossip does not know yet, as after a restart of this agent, keeps its
+    /// installed entry.
     fn director(&mut self, name: &NodeName, tracks: bool) -> Option<FilteredDirector> {
         let (macs, next_hop) = match self.input.directors.get(name) {
             Some(link) => (link.macs(), self.next_hop(name, link)),
@@ -169,9 +170,9 @@ impl Planner<'_> {
 
     /// The gateway for flows that came through a director.
     ///
-    /// That is the director itself, which is right whatever it holds at the moment. Once it is
-    /// gone, or another director has taken one of its groups, it is a VIP: the new holder knows the
-    /// flows through connection sync.
+    /// This is the director itself rather than a VIP, because gossip about holders lags behind a
+    /// switchover. Once it is gone, or another director has taken one of its groups, it is a VIP:
+    /// the new holder knows the flows through connection sync.
     fn next_hop(&self, name: &NodeName, link: &DirectorLink) -> IpAddr {
         let held = self.returns.iter().filter(|one| link.holds.contains(&one.group));
         let (lost, kept): (Vec<&&Return>, Vec<&&Return>) = held.partition(|one| self.is_held_by_other(name, &one.group));
@@ -208,13 +209,13 @@ impl Planner<'_> {
 /// Assigns marks to gateways. A gateway keeps the mark that the kernel has for it.
 struct Marks {
     installed: BTreeMap<IpAddr, ReplyMark>,
-    /// In falling order.
+    /// In descending order.
     free: Vec<ReplyMark>,
     taken: BTreeMap<IpAddr, ReplyMark>,
 }
 
 impl Marks {
-    /// `of_services`: the marks of IPVS services, which would capture a response on a director.
+    /// Avoids `service_marks`, because on a director IPVS would capture responses with those marks.
     fn new(observed: &KernelState, family: Family, of_services: &BTreeSet<u32>) -> Self {
         let is_usable = |mark: &ReplyMark| !of_services.contains(&mark.0);
         let routed: Vec<(IpAddr, ReplyMark)> = marked_routes(observed, family).collect();
@@ -224,7 +225,8 @@ impl Marks {
         Self { installed: routed.into_iter().filter(|(_, mark)| is_usable(mark)).collect(), free, taken: BTreeMap::new() }
     }
 
-    /// A gateway's mark, unless it needs a new one and only `reserved` marks are free.
+    /// Returns the gateway's mark, or `None` if it needs a new one and only `reserved` marks are
+    /// free.
     fn take(&mut self, gateway: IpAddr, reserved: usize) -> Option<ReplyMark> {
         let mark = match self.taken.get(&gateway).or_else(|| self.installed.get(&gateway)) {
             Some(mark) => *mark,
@@ -255,7 +257,7 @@ fn service_of<'a>(filter: &'a ReplyFilter, endpoint: &Endpoint) -> Option<&'a Fi
     filter.services.binary_search_by_key(endpoint, |service| service.endpoint).ok().map(|index| &filter.services[index])
 }
 
-/// The endpoints that have a port in common with one of another gateway. `returns` are in order.
+/// The endpoints whose ports overlap with an endpoint of another gateway. `returns` must be sorted.
 fn shared_endpoints(returns: &[&Return]) -> BTreeSet<Endpoint> {
     let mut shared = BTreeSet::new();
     for (index, one) in returns.iter().enumerate() {

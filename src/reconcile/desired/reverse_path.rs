@@ -1,5 +1,5 @@
-//! Loosens the routing restrictions between director and servers that would stop clients' packets:
-//! a VRF on a director, and a strict `rp_filter` on a real server. Pure.
+//! Relaxes routing restrictions that would drop client packets between director and server: a VRF
+//! on a director, and strict `rp_filter` on a real server. No I/O.
 
 mod vrf;
 

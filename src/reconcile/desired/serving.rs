@@ -1,4 +1,4 @@
-//! What this node needs as a real server, by the way in which packets reach it. Pure.
+//! The requirements of a real server for each forwarding method. No I/O.
 
 use super::{
     Desired, DesiredInput,
@@ -18,19 +18,18 @@ use std::{
     net::IpAddr,
 };
 
-/// What makes a VIP group ready on a real server.
+/// The requirements for a VIP group to be ready on a real server.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Needs {
     /// Addresses on `lo`.
     pub addresses: BTreeSet<IpAddr>,
     /// The responses that must return through its director.
     pub returns: BTreeSet<Return>,
-    /// Settings beyond ARP silence, which the addresses need.
+    /// Settings in addition to ARP suppression, which `addresses` implies.
     pub settings: Vec<Setting>,
 }
 
 impl Needs {
-    /// Whether the kernel has all of it.
     pub fn are_met(&self, kernel: &KernelState) -> bool {
         self.addresses.is_subset(&kernel.lo_addresses)
             && (self.addresses.is_empty() || kernel.has(&ARP_SILENCE))
@@ -45,11 +44,11 @@ impl Needs {
     }
 }
 
-/// The real server's part of all services of which this node is a server.
+/// Adds the desired state for all services in which this node is a real server.
 pub(super) fn serve(input: &DesiredInput<'_>, desired: &mut Desired) {
     let services = input.state.rules.services.values();
     let own = services.flat_map(|service| served_here(input, service).map(move |own| (service, own)));
-    // An address that is on `lo` for one service leads no answers of another one to the director.
+    // Handle NAT last: a VIP that is on `lo` for one service cannot be the gateway for another.
     let (on_lo, behind_nat): (Vec<_>, Vec<_>) = own.partition(|(_, own)| own.forward.needs_vip());
     let mut returns = BTreeSet::new();
     let mut tunnelled = BTreeMap::<&str, BTreeSet<IpAddr>>::new();
@@ -57,11 +56,12 @@ pub(super) fn serve(input: &DesiredInput<'_>, desired: &mut Desired) {
         let needs = if input.roles.has(Role::RealServer) {
             needs(input, service, own, desired)
         } else {
-            Err("this node does not have the role real-server: add it in its agent.toml".to_owned())
+            Err("this node lacks the `real-server` role: add it in its agent.toml".to_owned())
         };
         let serves = desired.serves.entry(service.vip.clone()).or_insert_with(|| Ok(Needs::default()));
         match needs {
-            // Who calls a server agentless sees to what its agent cannot do, and to the way of all its answers.
+            // For a server marked agentless, the operator handles whatever the agent cannot, and
+            // any all-ports return path.
             Err(_) if own.agentless => {}
             Ok(_) if own.agentless && own.forward == ForwardMethod::Nat && is_of_all_ports(service, own) => {}
             Err(why) => *serves = Err(why),
@@ -82,11 +82,11 @@ pub(super) fn serve(input: &DesiredInput<'_>, desired: &mut Desired) {
         }
     }
     return_path::add(input, &returns, desired);
-    // Not among what the VIPs need: without it a tunnel takes all but the longest packets.
+    // MSS clamping is not required for readiness: without it only the largest packets are affected.
     desired.settings.extend(tunnelled.iter().flat_map(|(interface, vips)| fitting(vips, interface)));
 }
 
-/// `others`: what services before it need.
+/// `others` holds the requirements of the services handled so far.
 fn needs(input: &DesiredInput<'_>, service: &Service, own: &RealServer, others: &Desired) -> Result<Needs, String> {
     let mut addresses = input.state.rules.addresses_of(service);
     addresses.retain(|vip| own.is_reached_for(vip));
@@ -111,19 +111,20 @@ fn needs(input: &DesiredInput<'_>, service: &Service, own: &RealServer, others: 
     }
 }
 
-/// What `rp_filter` of `all` is without the agent.
+/// The original value of `all/rp_filter`.
 fn filter_of_all(kernel: &KernelState) -> String {
     let values = [&kernel.former_settings, &kernel.settings].map(|settings| settings.get(ALL_RP_FILTER));
     values.into_iter().flatten().next().cloned().unwrap_or_else(|| "0".to_owned())
 }
 
-/// Those that take part in IPv4.
+/// The interfaces that have an IPv4 address.
 fn interfaces(kernel: &KernelState) -> impl Iterator<Item = String> {
     let of_v4 = kernel.networks.iter().filter(|((address, _), _)| address.is_ipv4());
     of_v4.map(|(_, interface)| interface.clone()).collect::<BTreeSet<_>>().into_iter()
 }
 
-/// Answers go back through the director that holds the VIP, which translates them. That is this node itself while it holds it.
+/// NAT responses must return through the director that holds the VIP. No route is needed while that
+/// is this node.
 fn translated(input: &DesiredInput<'_>, service: &Service, own: &RealServer, others: &Desired) -> Result<Needs, String> {
     if input.ownership.get(&service.vip).is_some_and(Holding::is_held) {
         return Ok(Needs::default());
@@ -138,13 +139,13 @@ fn translated(input: &DesiredInput<'_>, service: &Service, own: &RealServer, oth
     let gateway = all.copied().find(|address| is_gateway(&address)).ok_or_else(|| {
         let vip = &service.vip;
         format!(
-            "its answers must go back through the director: no address of VIP group {vip} leads there from a network of this node"
+            "NAT responses cannot return through the director: VIP group {vip} has no usable gateway address in a network of this node"
         )
     })?;
     let endpoints =
         answers(input, service, own).into_iter().map(|(protocol, ports)| Endpoint { address: own.address, protocol, ports });
     let returns = endpoints.map(|endpoint| Return { endpoint, gateway, group: service.vip.clone() });
-    // Directors cannot be told to send no redirects of IPv6, by which answers would go past them.
+    // IPv6 redirects cannot be disabled on the director, and would make responses bypass it.
     let interface = input.observed.interface_to(gateway).filter(|_| gateway.is_ipv6());
     Ok(Needs { returns: returns.collect(), settings: interface.map(unredirected).into_iter().collect(), ..Needs::default() })
 }

@@ -1,8 +1,9 @@
-//! The settings for `source_nat` on a director, chosen so that other services do not notice. Pure.
+//! The settings for `source_nat` on a director, chosen so that other services are unaffected. No
+//! I/O.
 //!
 //! Masquerading needs IPVS to keep conntrack entries. For IPv4 that is a flag of the destination.
-//! IPv6 has only the sysctl for all services, so there the table shields those whose responses
-//! bypass the director: conntrack would call their packets invalid, and delay a reused port by 1 s.
+//! IPv6 has only the sysctl for all services, so there the table exempts those whose responses
+//! bypass the director: conntrack would mark their packets invalid, and delay a reused port by 1 s.
 
 mod local_clients;
 
@@ -27,12 +28,12 @@ pub(super) fn is_flagged(server: &RealServer) -> bool {
     server.forward == ForwardMethod::SourceNat && server.address.is_ipv4()
 }
 
-/// Adds the tables and sysctls. `chosen` are the settings of the cluster file.
+/// Adds the tables and sysctls. `configured` holds the settings from the cluster file.
 pub(super) fn translate(input: &DesiredInput<'_>, chosen: &[Setting], desired: &mut Desired) {
     desired.settings.extend(local_clients::settings(input, desired));
     let is_ours = !operator_tracks(input, chosen);
     if is_ours && input.observed.former_settings.contains_key(CONNTRACK) {
-        // The agent's own conntrack, which may be about to end, is no reason to wait with this setting.
+        // If the agent itself enabled conntrack, that must not block `conn_reuse_mode`.
         desired.settings.iter_mut().filter(|setting| setting.unless == Some(CONNTRACK)).for_each(|setting| setting.unless = None);
     }
     let mut servers = BTreeSet::new();
@@ -103,7 +104,7 @@ fn shields(input: &DesiredInput<'_>, desired: &Desired) -> Vec<Element> {
     elements
 }
 
-/// Whether the sysctl would be on without source NAT.
+/// Returns true if the sysctl would be on even without source NAT.
 fn operator_tracks(input: &DesiredInput<'_>, chosen: &[Setting]) -> bool {
     let chosen = chosen.iter().find(|setting| setting.name == CONNTRACK).map(|setting| &*setting.value);
     chosen.or_else(|| input.observed.original_setting(CONNTRACK)).is_some_and(|value| value != "0")

@@ -1,4 +1,4 @@
-//! Who is in, who is out, and why.
+//! Tests of which servers are in or out of rotation, and why.
 
 use super::*;
 use crate::model::{Floor, ServiceName, Weight, WhenDown};
@@ -65,31 +65,31 @@ fn server<'a>(state: &'a mut ClusterState, server: &str) -> &'a mut RealServer {
 }
 
 #[test]
-fn a_director_forwards_to_all_servers_that_are_up_and_in_place() {
+fn forwards_to_servers_that_are_up_and_ready() {
     let wanted = decide(&director());
     let service = &wanted.services[&http()];
     assert_eq!(service.options, ServiceOptions::plain(&crate::model::Scheduler::Wlc, Family::V4));
     let weights: Vec<u32> = service.dests.values().map(|dest| dest.weight).collect();
     assert_eq!((servers(&wanted), weights), (vec![21, 22, 23], vec![21, 22, 23]));
     assert_eq!(presence(&wanted, "r1"), Presence::In { weight: Weight(21) });
-    assert_eq!(reason(&wanted, "r1"), "up, VIP in place");
+    assert_eq!(reason(&wanted, "r1"), "up, VIP ready");
     assert!(wanted.lo_vips.is_empty() && wanted.serves.is_empty());
 }
 
 #[test]
-fn while_there_is_no_leader_the_observers_that_are_heard_decide_in_both_directions() {
+fn local_verdicts_apply_without_a_leader() {
     let inputs = with_state(director(), |state| drop(state.verdicts.insert(target("r1"), down())));
     assert_eq!(servers(&decide(&inputs)), [22, 23]);
     let heard = [("r1", Verdict::Up, "d1 200"), ("r2", Verdict::Down, "d1 refused")];
     let heard = heard.map(|(server, verdict, why)| (target(server), (verdict, why.to_owned().into())));
     let wanted = decide(&ReconcileInputs { heard_verdicts: Arc::new(heard.into()), ..inputs });
     assert_eq!(servers(&wanted), [21, 23]);
-    assert_eq!(reason(&wanted, "r1"), "up for the observers that are heard, while there is no leader, VIP in place");
+    assert_eq!(reason(&wanted, "r1"), "up according to the reachable checkers (no leader), VIP ready");
     assert_eq!(reason(&wanted, "r2"), "d1 refused");
 }
 
 #[test]
-fn an_interface_is_silent_about_vips_that_have_an_ethernet_address_of_their_own() {
+fn virtual_mac_parent_suppresses_arp() {
     let silent = |inputs: &ReconcileInputs| -> Vec<String> {
         let settings = decide(inputs).settings;
         let of_eth0 = settings.iter().filter(|setting| setting.name.contains("/eth0/arp_"));
@@ -102,7 +102,7 @@ fn an_interface_is_silent_about_vips_that_have_an_ethernet_address_of_their_own(
 }
 
 #[test]
-fn there_is_a_service_on_each_address_of_the_group() {
+fn each_vip_address_gets_a_service() {
     let v6 = IpAddr::from([0x2001, 0xdb8, 0, 0, 0, 0, 0, 0x100]);
     let inputs = with_state(director(), |state| {
         state.rules.vips.get_mut(&vip_name()).unwrap().addresses.extend([host(101), v6]);
@@ -117,7 +117,7 @@ fn there_is_a_service_on_each_address_of_the_group() {
 }
 
 #[test]
-fn a_server_that_the_cluster_holds_for_down_is_out_wherever_it_was() {
+fn down_server_is_removed() {
     let inputs = with_state(director(), |state| drop(state.verdicts.insert(target("r2"), down())));
     let wanted = decide_with(&inputs, &kernel_with(&[21, 22, 23]));
     assert_eq!(servers(&wanted), [21, 23]);
@@ -125,7 +125,7 @@ fn a_server_that_the_cluster_holds_for_down_is_out_wherever_it_was() {
 }
 
 #[test]
-fn before_the_first_verdict_what_is_in_stays_and_what_is_out_waits() {
+fn kernel_state_is_kept_until_the_first_verdict() {
     let inputs = with_state(director(), |state| state.verdicts.clear());
     let wanted = decide_with(&inputs, &kernel_with(&[21]));
     assert_eq!(servers(&wanted), [21]);
@@ -134,7 +134,7 @@ fn before_the_first_verdict_what_is_in_stays_and_what_is_out_waits() {
 }
 
 #[test]
-fn without_a_check_no_verdict_is_waited_for() {
+fn unchecked_servers_need_no_verdict() {
     let inputs = with_state(director(), |state| {
         state.verdicts.clear();
         state.rules.services.values_mut().for_each(|service| service.check = None);
@@ -143,28 +143,28 @@ fn without_a_check_no_verdict_is_waited_for() {
 }
 
 #[test]
-fn a_server_that_says_its_vip_is_not_in_place_gets_nothing() {
+fn server_with_unready_vip_is_out() {
     let mut in_place = all_in_place();
     in_place.insert(name("r1"), [(vip_name(), Err("no permission".to_owned()))].into());
     let wanted = decide_with(&ReconcileInputs { in_place: Arc::new(in_place), ..director() }, &kernel_with(&[21, 22, 23]));
     assert_eq!(servers(&wanted), [22, 23]);
-    assert_eq!(reason(&wanted, "r1"), "its VIP is not in place: no permission");
+    assert_eq!(reason(&wanted, "r1"), "VIP not ready on the server: no permission");
 }
 
 #[test]
-fn with_no_word_from_servers_a_restarted_worker_disturbs_nothing_and_a_fresh_kernel_sends_nothing() {
+fn missing_readiness_keeps_the_kernel_state() {
     let silent = ReconcileInputs { in_place: Arc::default(), ..director() };
     assert_eq!(servers(&decide_with(&silent, &kernel_with(&[21, 23]))), [21, 23]);
     let fresh = decide(&silent);
     assert_eq!(servers(&fresh), [0_u8; 0]);
     assert_eq!(presence(&fresh, "r1"), Presence::Out(OutReason::NoWord(name("r1"))));
-    // A word on another group is no word on this one.
+    // A report for another group does not count.
     let other = [(name("r1"), VipsReady::from([(name("mail"), Ok(()))]))].into();
     assert_eq!(servers(&decide(&ReconcileInputs { in_place: Arc::new(other), ..director() })), [0_u8; 0]);
 }
 
 #[test]
-fn a_server_without_agent_must_be_marked_as_such() {
+fn non_member_server_must_be_agentless() {
     let inputs = with_state(director(), |state| drop(state.nodes.remove(&name("r3"))));
     let wanted = decide_with(&inputs, &kernel_with(&[21, 22, 23]));
     assert_eq!(servers(&wanted), [21, 22]);
@@ -177,13 +177,13 @@ fn a_server_without_agent_must_be_marked_as_such() {
 }
 
 #[test]
-fn what_this_director_cannot_reach_it_leaves_out_and_says_so() {
+fn unreachable_server_is_a_path_fault() {
     let mut seen: BTreeMap<_, _> = [own("r1", Finding::Down), own("r2", Finding::Suspect), own("r3", Finding::Up)].into();
     let wanted = decide(&ReconcileInputs { own: Arc::new(seen.clone()), ..director() });
     assert_eq!(servers(&wanted), [22, 23]);
-    assert_eq!(reason(&wanted, "r1"), "path fault, this director cannot reach it: connection refused");
+    assert_eq!(reason(&wanted, "r1"), "path fault, unreachable from this director: connection refused");
 
-    // A word about the server's former address or check says nothing of the present one.
+    // A result for the server's previous address or check is ignored.
     seen.get_mut(&target("r1")).unwrap().fingerprint += 1;
     assert_eq!(servers(&decide(&ReconcileInputs { own: Arc::new(seen), ..director() })), [21, 22, 23]);
 }
@@ -193,15 +193,15 @@ fn path_faults_alone_never_empty_a_pool() {
     let own: BTreeMap<_, _> = ["r1", "r2", "r3"].map(|server| own(server, Finding::Down)).into();
     let wanted = decide(&ReconcileInputs { own: Arc::new(own.clone()), ..director() });
     assert_eq!(servers(&wanted), [21, 22, 23]);
-    assert!(reason(&wanted, "r1").ends_with("but it would be left with none"));
+    assert!(reason(&wanted, "r1").ends_with("no other server is reachable"));
 
-    // r3 is down for all: r1 and r2 are the pool that must not be emptied.
+    // r3 is down for all, so r1 and r2 are the pool that must not be emptied.
     let inputs = with_state(ReconcileInputs { own: Arc::new(own.clone()), ..director() }, |state| {
         drop(state.verdicts.insert(target("r3"), down()));
     });
     assert_eq!(servers(&decide(&inputs)), [21, 22]);
 
-    // A drained server takes no new connections: it does not count as one that is left.
+    // A drained server takes no new connections, so it does not count as remaining.
     let mut own = own;
     own.remove(&target("r3"));
     let inputs = with_state(ReconcileInputs { own: Arc::new(own), ..director() }, |state| server(state, "r3").weight = Weight(0));
@@ -211,7 +211,7 @@ fn path_faults_alone_never_empty_a_pool() {
 }
 
 #[test]
-fn a_pool_of_which_this_director_alone_misses_most_is_kept_whole() {
+fn mostly_unreachable_pool_is_kept_whole() {
     let own: BTreeMap<_, _> = ["r1", "r2"].map(|server| own(server, Finding::Down)).into();
     let blind = ReconcileInputs { own: Arc::new(own), ..director() };
     assert_eq!(servers(&decide(&blind)), [23]);
@@ -220,17 +220,17 @@ fn a_pool_of_which_this_director_alone_misses_most_is_kept_whole() {
     assert_eq!(servers(&wanted), [21, 22, 23]);
     assert_eq!(
         reason(&wanted, "r1"),
-        "up, VIP in place; this director alone cannot reach it (connection refused), nor most of this pool: it keeps it in, and leaves the VIP to another director"
+        "up, VIP ready; only this director cannot reach it (connection refused) or most of the pool: keeping it in and failing the VIP over"
     );
-    assert_eq!(reason(&wanted, "r3"), "up, VIP in place");
-    // A server that is down for the cluster is out all the same.
+    assert_eq!(reason(&wanted, "r3"), "up, VIP ready");
+    // A server that is down by verdict is still taken out.
     let wanted = decide(&with_state(keeps, |state| drop(state.verdicts.insert(target("r2"), down()))));
     assert_eq!(servers(&wanted), [21, 23]);
     assert_eq!(servers(&decide(&ReconcileInputs { kept_whole: [name("mail")].into(), ..blind })), [23]);
 }
 
 #[test]
-fn what_this_director_alone_cannot_reach_stays_in_for_the_time_that_its_service_gives() {
+fn path_fault_waits_for_the_grace_period() {
     let own: BTreeMap<_, _> = ["r1", "r2"].map(|server| own(server, Finding::Down)).into();
     let inputs = ReconcileInputs { own: Arc::new(own), in_grace: [target("r1")].into(), ..director() };
     let wanted = decide(&with_state(inputs, |state| {
@@ -240,19 +240,19 @@ fn what_this_director_alone_cannot_reach_stays_in_for_the_time_that_its_service_
     assert_eq!(servers(&wanted), [21, 23]);
     assert_eq!(
         reason(&wanted, "r1"),
-        "up, VIP in place; this director alone cannot reach it (connection refused), and leaves it out if that lasts for 5s (`path_fault_grace`)"
+        "up, VIP ready; only this director cannot reach it (connection refused): it will be taken out after 5s (`path_fault_grace`)"
     );
 }
 
 #[test]
-fn before_the_first_verdict_a_director_trusts_its_own_eyes() {
+fn own_check_applies_before_the_first_verdict() {
     let own = [own("r1", Finding::Down)].into();
     let inputs = with_state(ReconcileInputs { own: Arc::new(own), ..director() }, |state| state.verdicts.clear());
     assert_eq!(servers(&decide_with(&inputs, &kernel_with(&[21, 22, 23]))), [22, 23]);
 }
 
 #[test]
-fn a_director_that_is_a_real_server_too_forwards_only_while_it_holds_the_vip() {
+fn serving_director_forwards_only_while_active() {
     let both = ReconcileInputs {
         roles: roles(&[Role::Director, Role::RealServer]),
         ..ReconcileInputs { address: host(21), ..director() }
@@ -266,10 +266,10 @@ fn a_director_that_is_a_real_server_too_forwards_only_while_it_holds_the_vip() {
     assert_eq!((standby.services.len(), standby.lo_vips.clone()), (0, [vip()].into()));
     assert_eq!(presence(&standby, "r2"), Presence::Out(OutReason::NotHolder));
 
-    // Before the guard's first word, what is there stays.
+    // Until the guard reports, the kernel's state is kept.
     assert_eq!(decide_with(&both, &kernel_with(&[21])).services.len(), 1);
     assert_eq!(decide(&both).services.len(), 0);
-    // A director that serves nothing itself has the rules ahead of time.
+    // A standby that is not a real server is programmed in advance.
     assert_eq!(decide(&ReconcileInputs { ownership: [(vip_name(), Holding::NotHeld)].into(), ..director() }).services.len(), 1);
 }
 
@@ -286,18 +286,18 @@ fn when_down(state: &mut ClusterState, floor: Option<Floor>, sorry_server: Optio
 }
 
 #[test]
-fn the_last_server_stays_in_and_it_is_one_that_has_connections() {
+fn floor_keeps_a_server_that_has_connections() {
     let inputs = with_state(director(), all_down);
     assert_eq!(servers(&decide(&inputs)), [21], "a fresh kernel takes the first");
     let wanted = decide_with(&inputs, &kernel_with(&[22, 23]));
     assert_eq!((servers(&wanted), reason(&wanted, "r1")), (vec![22], "2 of 3 say down".to_owned()));
-    assert!(reason(&wanted, "r2").starts_with("2 of 3 say down; kept in, or too few"), "{}", reason(&wanted, "r2"));
+    assert!(reason(&wanted, "r2").starts_with("2 of 3 say down; still receiving traffic"), "{}", reason(&wanted, "r2"));
     let unready = ReconcileInputs { in_place: Arc::default(), ..inputs };
-    assert_eq!(servers(&decide(&unready)), [0_u8; 0], "nobody would answer there");
+    assert_eq!(servers(&decide(&unready)), [0_u8; 0], "no server has the VIP");
 }
 
 #[test]
-fn where_a_service_inhibits_servers_that_have_failed_keep_weight_0() {
+fn inhibit_keeps_failed_servers_at_weight_zero() {
     let inhibits = |change: fn(&mut ClusterState)| {
         with_state(director(), |state| {
             state.rules.services.values_mut().for_each(|service| service.when_down.inhibit = true);
@@ -308,23 +308,23 @@ fn where_a_service_inhibits_servers_that_have_failed_keep_weight_0() {
     let wanted = decide(&inhibits(|state| drop(state.verdicts.insert(target("r2"), down()))));
     assert_eq!(weights(&wanted), [21, 0, 23]);
     assert!(matches!(presence(&wanted, "r2"), Presence::Out(OutReason::Down(_))));
-    assert!(reason(&wanted, "r2").starts_with("2 of 3 say down; it stays in IPVS with weight 0"), "{}", reason(&wanted, "r2"));
+    assert!(reason(&wanted, "r2").starts_with("2 of 3 say down; kept in IPVS with weight 0"), "{}", reason(&wanted, "r2"));
     let after = |desired: Desired| {
         let services = desired.services.iter().map(|(key, service)| (*key, IpvsService::clone(service)));
         KernelState { services: services.collect::<BTreeMap<_, _>>().into(), ..KernelState::default() }
     };
     let known = after(wanted);
     let unjudged = inhibits(|state| state.verdicts.clear());
-    assert_eq!(weights(&decide_with(&unjudged, &known)), [21, 0, 23], "what is not known yet stays as it is");
+    assert_eq!(weights(&decide_with(&unjudged, &known)), [21, 0, 23], "unknown servers keep their state");
     let one_left = after(decide(&inhibits(|state| {
         all_down(state);
         state.verdicts.insert(target("r3"), up());
     })));
-    assert_eq!(weights(&decide_with(&inhibits(all_down), &one_left)), [0, 0, 23], "the floor is who had traffic last");
+    assert_eq!(weights(&decide_with(&inhibits(all_down), &one_left)), [0, 0, 23], "the floor keeps the last active server");
 }
 
 #[test]
-fn a_pool_keeps_the_part_that_its_floor_names() {
+fn floor_accepts_counts_and_percentages() {
     let kept = |floor| {
         let inputs = with_state(director(), |state| {
             all_down(state);
@@ -336,7 +336,7 @@ fn a_pool_keeps_the_part_that_its_floor_names() {
 }
 
 #[test]
-fn the_sorry_server_answers_while_no_other_takes_traffic() {
+fn sorry_server_is_used_when_all_are_down() {
     let sorry = || {
         let mut sorry = server(&mut cluster(), "r1").clone();
         (sorry.address, sorry.agentless) = (host(99), true);
@@ -352,11 +352,11 @@ fn the_sorry_server_answers_while_no_other_takes_traffic() {
     assert_eq!(servers(&with_sorry(|state| state.verdicts.clear())), [0_u8; 0], "it is not known yet that all are down");
     let wanted = with_sorry(all_down);
     assert_eq!(servers(&wanted), [99]);
-    assert!(reason(&wanted, "r1").ends_with("; the sorry server 192.0.2.99 answers"), "{}", reason(&wanted, "r1"));
+    assert!(reason(&wanted, "r1").ends_with("; traffic goes to the sorry server 192.0.2.99"), "{}", reason(&wanted, "r1"));
 }
 
 #[test]
-fn after_a_restart_what_a_servers_own_agent_has_asked_for_is_no_slow_start() {
+fn local_weight_override_is_not_slow_start_after_restart() {
     let slow = with_state(director(), |state| {
         let over = Some(std::time::Duration::from_secs(20));
         state.rules.services.values_mut().for_each(|service| service.when_down.slow_start = over);

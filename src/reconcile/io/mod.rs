@@ -1,4 +1,4 @@
-//! What reconciling keeps on disk across restarts.
+//! The reconciler's on-disk state.
 
 mod owned;
 mod put_back;

@@ -1,10 +1,11 @@
-//! The record of what is, or was, the cluster's in this node's kernel: the agent may remove it.
+//! Records which VIPs and marks are or were the cluster's, so that the agent may remove their
+//! kernel state later.
 
 use crate::{base::io::durable, kernel::DataPlaneError, reconcile::claims::Claims};
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 
-/// Longest record, in bytes: some ten thousand addresses.
+/// Size limit of the record: tens of thousands of addresses.
 const RECORD_BYTES: u64 = 1 << 20;
 const RECORD: &str = "owned-vips.json";
 const VERSION: u32 = 1;
@@ -24,10 +25,11 @@ pub struct Owned {
 }
 
 impl Owned {
-    /// Reads the record from the agent's data directory. Without a record nothing is owned yet.
+    /// Reads the record from the data directory. Without one, nothing is owned yet.
     ///
     /// # Errors
-    /// The record cannot be read or decoded. It may be removed by hand; then services on VIPs that left the rules while the agent was down stay.
+    /// The record cannot be read or decoded. An operator may delete it, but then services stay on
+    /// any VIP that was removed from the configuration while the agent was down.
     pub fn open(data_dir: &Path) -> Result<Self, DataPlaneError> {
         let path = data_dir.join(RECORD);
         let claims = match durable::read(&path, RECORD_BYTES)? {
@@ -37,15 +39,11 @@ impl Owned {
         Ok(Self { path, claims })
     }
 
-    /// What it says.
     pub fn claims(&self) -> &Claims {
         &self.claims
     }
 
-    /// Makes `claims` the record, which is on disk when this returns. Writes nothing if the record is the same already.
-    ///
-    /// # Errors
-    /// The disk failed. The record is unchanged then.
+    /// Durably replaces the record, unless it is unchanged. On error the old record stays.
     pub fn set(&mut self, claims: Claims) -> Result<(), DataPlaneError> {
         if claims != self.claims {
             let content = Content { version: VERSION, claims };
@@ -57,10 +55,10 @@ impl Owned {
 }
 
 fn understand(path: &Path, content: &[u8]) -> Result<Claims, DataPlaneError> {
-    let broken = |source: std::io::Error| DataPlaneError::File { doing: "understand", path: path.to_owned(), source };
+    let broken = |source: std::io::Error| DataPlaneError::File { doing: "parse", path: path.to_owned(), source };
     let content: Content = serde_json::from_slice(content).map_err(|error| broken(error.into()))?;
     if content.version != VERSION {
-        return Err(broken(std::io::Error::other(format!("version {} is not of this agent", content.version))));
+        return Err(broken(std::io::Error::other(format!("unsupported version {}", content.version))));
     }
     Ok(content.claims)
 }
@@ -70,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_owned_is_known_after_a_restart_and_a_broken_record_is_an_error() {
+    fn record_survives_restart_and_corruption_is_an_error() {
         let dir = std::env::temp_dir().join(format!("lvs-agent-owned-{}", std::process::id()));
         std::fs::create_dir_all(&dir).unwrap();
         let vips = ["192.0.2.10", "2001:db8::10"].map(|vip| vip.parse().unwrap()).into();
@@ -81,10 +79,10 @@ mod tests {
         assert_eq!(Owned::open(&dir).unwrap().claims(), &claims);
         let older = r#"{"version":1,"vips":["192.0.2.10"]}"#;
         std::fs::write(dir.join(RECORD), older).unwrap();
-        assert_eq!(Owned::open(&dir).unwrap().claims().vips.len(), 1, "of an agent that knew no marks");
+        assert_eq!(Owned::open(&dir).unwrap().claims().vips.len(), 1, "a record from before marks existed");
         std::fs::write(dir.join(RECORD), "{\"version\":1,\"vips\":[").unwrap();
         let error = Owned::open(&dir).unwrap_err();
-        assert!(error.to_string().starts_with("cannot understand"), "{error}");
+        assert!(error.to_string().starts_with("cannot parse"), "{error}");
         std::fs::remove_dir_all(&dir).unwrap();
     }
 }

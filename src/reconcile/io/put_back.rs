@@ -1,4 +1,5 @@
-//! Puts this machine's kernel back by what the data directory says that the agent changed: where no reconciling runs.
+//! Restores the kernel from the records in the data directory, for use when no reconciler is
+//! running.
 
 use super::Owned;
 use crate::{
@@ -10,24 +11,22 @@ use crate::{
 };
 use std::path::Path;
 
-/// Why not all was put back.
+/// The kernel could not be fully restored.
 #[derive(Debug, thiserror::Error)]
 pub enum PutBackError {
-    /// The kernel cannot be spoken with.
+    /// The netlink socket could not be opened.
     #[error(transparent)]
     Open(#[from] AddressError),
     /// The record of the cluster's VIPs cannot be read.
     #[error(transparent)]
     Record(#[from] DataPlaneError),
-    /// Something stays in the kernel.
+    /// Some state remains in the kernel.
     #[error(transparent)]
     Left(#[from] WithdrawError),
 }
 
-/// Removes the cluster's services and VIPs from this machine's kernel and puts the former sysctls back. How many changes that took.
-///
-/// # Errors
-/// What is left; calling again tries again.
+/// Removes the cluster's services and VIPs from the kernel and restores the sysctls. Returns the
+/// number of changes. Safe to retry.
 pub async fn put_back(data_dir: &Path) -> Result<usize, PutBackError> {
     let (mut data_plane, mut owned) = (Linux::open(data_dir)?, Owned::open(data_dir)?);
     Ok(withdraw(&mut data_plane, &mut owned).await?)

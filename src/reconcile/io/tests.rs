@@ -1,4 +1,4 @@
-//! The loop on a real kernel, whose tables `ipvsadm` changes meanwhile (see `kernel/io/tests/lab.rs`).
+//! Tests of the reconcile loop on a real kernel, with concurrent `ipvsadm` edits.
 
 use super::Owned;
 use crate::{
@@ -16,7 +16,7 @@ use std::{path::Path, sync::Arc, time::Duration};
 use tokio::{sync::watch, task::JoinHandle, time::sleep};
 use tokio_util::sync::CancellationToken;
 
-/// Hand edits are put back within a second.
+/// Manual edits must be reverted within this time.
 const PUT_BACK: Duration = Duration::from_secs(1);
 
 fn start(
@@ -45,7 +45,7 @@ fn rules() -> Vec<String> {
 }
 
 #[tokio::test]
-async fn hand_edits_on_a_real_kernel_are_put_back_within_a_second() {
+async fn manual_edits_are_reverted_within_a_second() {
     let Some(dir) = lab("drift") else { return };
     run("ipvsadm -A -t 192.0.2.200:443 -s rr -p 60");
     run("ipvsadm -a -t 192.0.2.200:443 -r 192.0.2.31:443 -m");
@@ -78,7 +78,7 @@ async fn hand_edits_on_a_real_kernel_are_put_back_within_a_second() {
         assert_ne!(rules(), settled, "{edit} changed nothing");
         let begun = BootClock.now();
         while rules() != settled {
-            assert!(BootClock.now() - begun < PUT_BACK, "{edit} stood for {:?}: {:?}", BootClock.now() - begun, rules());
+            assert!(BootClock.now() - begun < PUT_BACK, "{edit} not reverted after {:?}: {:?}", BootClock.now() - begun, rules());
             sleep(Duration::from_millis(20)).await;
         }
         slowest = slowest.max(BootClock.now() - begun);
@@ -87,9 +87,9 @@ async fn hand_edits_on_a_real_kernel_are_put_back_within_a_second() {
     run("sysctl -qw net.ipv4.vs.expire_nodest_conn=0");
     until(&mut reports, |report| report.drifts == 7).await;
     assert_eq!(ipvs_sysctls(), ["1", "3"]);
-    say(&format!("six hand edits put back, the slowest after {slowest:?}"));
+    say(&format!("six manual edits reverted, the slowest after {slowest:?}"));
 
-    // Stopping and starting with no word from anybody disturbs nothing.
+    // A restart without any readiness reports changes nothing.
     cancel.cancel();
     task.await.unwrap();
     let unknowing = ReconcileInputs { in_place: Arc::default(), ..inputs.borrow().clone() };
@@ -104,7 +104,7 @@ async fn hand_edits_on_a_real_kernel_are_put_back_within_a_second() {
 }
 
 #[tokio::test]
-async fn a_real_servers_vip_stays_when_its_agent_stops_and_goes_when_it_leaves() {
+async fn vip_survives_agent_stop_and_goes_with_the_config() {
     let Some(dir) = lab("real-server") else { return };
     let before = sysctls();
     let on_lo = || run("ip -o address show dev lo").contains("192.0.2.100/32");
@@ -123,7 +123,7 @@ async fn a_real_servers_vip_stays_when_its_agent_stops_and_goes_when_it_leaves()
     task.await.unwrap();
     assert!(on_lo());
 
-    // The next agent finds our values, and still knows the former ones.
+    // The next agent finds our values and still knows the originals.
     let (inputs, mut reports, cancel, task) = start(&dir, real_server());
     until(&mut reports, |report| report.in_place.get(&vip_name()) == Some(&Ok(()))).await;
     inputs.send_modify(|inputs| {

@@ -1,4 +1,4 @@
-//! `plan` against the fake kernel, for any kernel and any wish.
+//! Property tests of `plan` against the fake kernel, for arbitrary observed and desired states.
 
 use super::{Claims, Desired, foreign, found, plan};
 use crate::{
@@ -15,7 +15,7 @@ use std::{
     net::IpAddr,
 };
 
-/// 1 and 2 are VIPs of the rules, 3 was one, 4 never was.
+/// 1 and 2 are configured VIPs, 3 is a former one, and 4 is foreign.
 fn address(number: u8) -> IpAddr {
     IpAddr::from([192, 0, 2, number])
 }
@@ -32,7 +32,6 @@ fn key(number: u8) -> impl Strategy<Value = ServiceKey> {
     prop_oneof![3 => by_address, 1 => family.prop_map(move |family| ServiceKey::Mark { mark: number.into(), family })]
 }
 
-/// That of the fourth number: never ours.
 fn is_foreign(key: &ServiceKey) -> bool {
     match key {
         ServiceKey::Address { address, .. } => *address == self::address(4),
@@ -89,7 +88,7 @@ fn reply_routes() -> impl Strategy<Value = BTreeSet<ReplyRoute>> {
     btree_set((80_u16..83).prop_map(route), 0..3)
 }
 
-/// The settings by which both of IPVS's sync daemons run.
+/// The settings for both sync daemons.
 fn sync_daemons() -> Vec<Setting> {
     let mut settings = synchronising(&ConnectionSync::default(), "eth0");
     settings.retain(|setting| is_sync_daemon(&setting.name));
@@ -100,7 +99,7 @@ fn is_sync_daemon(name: &str) -> bool {
     SYNC_DAEMONS.contains(&name)
 }
 
-/// What a sysctl was, where that is kept.
+/// The recorded original value of a sysctl.
 const FORMER: &str = "9";
 
 fn wish() -> impl Strategy<Value = Desired> {
@@ -118,7 +117,7 @@ fn wish() -> impl Strategy<Value = Desired> {
     )
 }
 
-/// What a kernel should hold after a plan: the wish on our addresses, what was there on all others.
+/// The expected result of a plan: the desired state on our addresses, and no change on others.
 fn expected(desired: &Desired, observed: &KernelState) -> KernelState {
     let mut state = observed.clone();
     state.services.retain(|key, _| is_foreign(key));
@@ -150,7 +149,7 @@ fn execute(kernel: &KernelState, steps: &[Step]) -> KernelState {
 
 proptest! {
     #[test]
-    fn executing_a_plan_gives_the_wish_and_leaves_the_rest_alone(desired in wish(), observed in kernel()) {
+    fn plan_reaches_the_desired_state(desired in wish(), observed in kernel()) {
         let steps = plan(&desired, &observed, &owned());
         let after = execute(&observed, &steps);
         prop_assert_eq!(&after, &expected(&desired, &observed));
@@ -159,7 +158,7 @@ proptest! {
     }
 
     #[test]
-    fn no_step_is_there_without_need(desired in wish(), observed in kernel()) {
+    fn every_step_is_necessary(desired in wish(), observed in kernel()) {
         let steps = plan(&desired, &observed, &owned());
         for left_out in 0..steps.len() {
             let mut fewer = steps.clone();
@@ -171,7 +170,7 @@ proptest! {
     }
 
     #[test]
-    fn no_step_touches_what_is_not_ours(desired in wish(), observed in kernel()) {
+    fn foreign_state_is_never_touched(desired in wish(), observed in kernel()) {
         for step in plan(&desired, &observed, &owned()) {
             let is_foreign = match &step {
                 Step::Ipvs(step) => is_foreign(step.service()),
@@ -183,7 +182,7 @@ proptest! {
     }
 
     #[test]
-    fn a_service_that_stays_is_never_removed_and_no_pool_runs_empty_on_the_way(desired in wish(), observed in kernel()) {
+    fn remaining_services_never_vanish_or_run_empty(desired in wish(), observed in kernel()) {
         let steps = plan(&desired, &observed, &owned());
         for done in 0..=steps.len() {
             let now = execute(&observed, &steps[..done]);
@@ -197,7 +196,7 @@ proptest! {
     }
 
     #[test]
-    fn a_vip_is_never_on_lo_without_silence(desired in wish(), observed in kernel()) {
+    fn vip_is_never_on_lo_without_arp_suppression(desired in wish(), observed in kernel()) {
         let leaks = |state: &KernelState| state.lo_addresses.iter().any(|lo| *lo != address(4)) && !state.has(&ARP_SILENCE);
         let steps = plan(&desired, &observed, &owned());
         for done in 0..=steps.len() {
@@ -207,7 +206,7 @@ proptest! {
     }
 
     #[test]
-    fn sync_daemons_start_after_the_services_stand(desired in wish(), observed in kernel()) {
+    fn sync_daemons_start_after_the_services(desired in wish(), observed in kernel()) {
         let steps = plan(&desired, &observed, &owned());
         let starts = |step: &Step| matches!(step, Step::Setting(SettingStep::Set(name, _)) if is_sync_daemon(name));
         if let Some(before) = steps.iter().position(starts) {
@@ -220,7 +219,7 @@ proptest! {
 }
 
 #[test]
-fn steps_come_in_the_order_of_the_invariants() {
+fn steps_are_in_the_documented_order() {
     let is_late = |name: &str| silences(name) || is_sync_daemon(name);
     let rank = |step: &Step| match step {
         Step::Address(AddressStep::Remove(_)) => 0,

@@ -1,5 +1,5 @@
-//! The pool invariant, over histories of failures, lost observers, damping and floors: clients go
-//! to no dead server and no sorry server while a healthy server is left out.
+//! Checks the pool invariant over histories of failures, lost checkers, damping and floors: clients
+//! never go to a dead server or the sorry server while a healthy server is left out.
 
 use super::*;
 use crate::{
@@ -18,10 +18,10 @@ use std::{sync::Arc, time::Duration};
 const SERVERS: [(&str, u8); 3] = [("r1", 21), ("r2", 22), ("r3", 23)];
 const OTHERS: [&str; 4] = ["d2", "r1", "r2", "r3"];
 const SORRY: u8 = 99;
-/// Seconds after the loss of an observer in which verdicts may be stale.
+/// Seconds after the loss of a checker during which verdicts may be stale.
 const STALE_S: u64 = 6;
 
-/// The director d1, which also leads.
+/// The director d1, which is also the Raft leader.
 struct World {
     state: ClusterState,
     damping: Damping,
@@ -84,7 +84,7 @@ fn rolling_deploy_and_rollback_keep_a_healthy_server() {
 }
 
 #[test]
-fn last_observer_decides_alone() {
+fn last_checker_decides_alone() {
     let mut world = World::new(None, true);
     assert_eq!(world.step([false, true, false], [true; 4]), [22]);
     let pools: Vec<Vec<u8>> = (0..=STALE_S).map(|_| world.step([true, false, true], [false; 4])).collect();

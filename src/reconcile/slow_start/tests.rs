@@ -1,4 +1,4 @@
-//! Who has a slow start, and how it goes on.
+//! Tests of when slow start applies and how it progresses.
 
 use super::*;
 use crate::reconcile::fixture::{cluster, name, target};
@@ -15,7 +15,7 @@ fn down() -> Presence {
     out(OutReason::Down("2 of 3 say down".to_owned()))
 }
 
-/// The percents of r1's weight while these are decided of it, one at each second.
+/// r1's weight percentages for these decisions, one per second.
 fn percents(over: u64, decided: &[Presence]) -> Vec<u8> {
     let mut rules = cluster().rules.clone();
     rules.services.values_mut().for_each(|service| service.when_down.slow_start = Some(Duration::from_secs(over)));
@@ -38,7 +38,7 @@ fn percents(over: u64, decided: &[Presence]) -> Vec<u8> {
 }
 
 #[test]
-fn a_server_that_was_out_gets_its_weight_in_steps_and_its_service_keeps_the_proportions() {
+fn recovered_server_ramps_up_in_steps() {
     assert_eq!(percents(4, &[IN, down(), IN, IN, IN, IN, IN, IN]), [100, 100, 10, 20, 50, 70, 100, 100]);
     let mut service = cluster().rules.services[&name("http")].clone();
     assert_eq!(weight_in_kernel(&service, None, 3), 3);
@@ -48,7 +48,7 @@ fn a_server_that_was_out_gets_its_weight_in_steps_and_its_service_keeps_the_prop
 }
 
 #[test]
-fn whoever_gets_new_connections_again_was_out_whatever_the_reason() {
+fn every_kind_of_outage_triggers_slow_start() {
     for reason in [
         down(),
         DRAINED,
@@ -62,18 +62,18 @@ fn whoever_gets_new_connections_again_was_out_whatever_the_reason() {
 }
 
 #[test]
-fn a_service_that_starts_and_a_director_that_takes_over_give_all_servers_their_weights() {
+fn service_start_and_takeover_use_full_weights() {
     let starting = [out(OutReason::NotJudged), out(OutReason::NoWord(name("r1"))), out(OutReason::VipNotInPlace(String::new()))];
     assert_eq!(percents(9, &[starting.to_vec(), vec![IN]].concat()), [100; 4]);
     assert_eq!(percents(9, &[IN, out(OutReason::NotHolder), IN]), [100; 3]);
     assert_eq!(percents(9, &[down(), out(OutReason::NotHolder), IN]), [100; 3]);
-    // What is not known for a moment ends no slow start, and makes none.
+    // A briefly unknown state neither ends nor starts a ramp.
     let kept = Presence::Kept { weight: Weight(1) };
     assert_eq!(percents(5, &[IN, down(), IN, kept, IN]), [100, 100, 10, 20, 40]);
 }
 
 #[test]
-fn a_new_agent_goes_on_from_the_part_that_the_kernel_has() {
+fn restart_resumes_from_the_kernel_weight() {
     let mut rules = cluster().rules.clone();
     rules.services.values_mut().for_each(|service| service.when_down.slow_start = Some(Duration::from_secs(20)));
     let (service, mut slow_start) = (rules.services[&name("http")].clone(), SlowStart::default());
@@ -90,7 +90,7 @@ fn a_new_agent_goes_on_from_the_part_that_the_kernel_has() {
 }
 
 #[test]
-fn who_was_out_between_two_looks_at_all_servers_has_a_slow_start_all_the_same() {
+fn fast_path_outage_triggers_slow_start() {
     let mut rules = cluster().rules.clone();
     rules.services.values_mut().for_each(|service| service.when_down.slow_start = Some(Duration::from_secs(20)));
     let at = |second: u64| BootInstant::from_boot(Duration::from_secs(100 + second));
@@ -113,7 +113,7 @@ fn some_presence() -> impl Strategy<Value = Presence> {
 
 proptest! {
     #[test]
-    fn the_weight_only_rises_while_a_server_stays_in_and_is_whole_in_time(
+    fn weight_rises_monotonically_and_finishes_in_time(
         before in prop::collection::vec(some_presence(), 0..9), over in 1_u64..40
     ) {
         let stays = vec![IN; usize::try_from(over).unwrap() + 1];
@@ -125,7 +125,7 @@ proptest! {
     }
 
     #[test]
-    fn the_kernel_is_changed_once_a_second_at_most(over in 1_u64..4000, ms in 0_u64..4_000_000, less in 0_u64..1000) {
+    fn weight_changes_at_most_once_a_second(over in 1_u64..4000, ms in 0_u64..4_000_000, less in 0_u64..1000) {
         let past = Past::Back { since: BootInstant::default(), over: Duration::from_secs(over), found: None };
         let at = |ms| past.percent(BootInstant::from_boot(Duration::from_millis(ms)));
         let whole = ms / 1000 * 1000;

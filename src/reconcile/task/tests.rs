@@ -1,4 +1,4 @@
-//! The loop over the fake kernel.
+//! Tests of the reconcile loop on the fake kernel.
 
 use super::*;
 use crate::{
@@ -21,14 +21,14 @@ use tokio::task::JoinHandle;
 mod news;
 mod refusals;
 
-/// Only a hang comes so far.
+/// Only a hang reaches this timeout.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 fn set(setting: &Setting) -> Step {
     Step::Setting(SettingStep::Set(setting.name.to_string(), setting.value.to_string()))
 }
 
-/// An agent's reconciling, with the other ends of all that it is tied to.
+/// A running reconciler with the other ends of its channels.
 struct Rig {
     fake: FakeDataPlane,
     inputs: watch::Sender<ReconcileInputs>,
@@ -46,7 +46,7 @@ impl Rig {
         Self::again(dir, fake, inputs)
     }
 
-    /// An agent that finds the data directory of another.
+    /// Starts a reconciler on an existing data directory.
     fn again(dir: PathBuf, fake: &FakeDataPlane, inputs: ReconcileInputs) -> Self {
         let (state, state_rx) = watch::channel(inputs.state.clone());
         let (inputs, inputs_rx) = watch::channel(inputs);
@@ -60,10 +60,10 @@ impl Rig {
 
     async fn until(&mut self, wanted: impl FnMut(&ReconcileReport) -> bool) -> ReconcileReport {
         let found = tokio::time::timeout(PATIENCE, self.reports.wait_for(wanted)).await;
-        found.unwrap_or_else(|_| panic!("not reported, even if waited for long")).unwrap().clone()
+        found.unwrap_or_else(|_| panic!("timed out waiting for a report")).unwrap().clone()
     }
 
-    /// Returns when the kernel has been looked at `times` more, quickly or not.
+    /// Waits for `times` more full reads or drift checks.
     async fn looks(&self, times: u64) {
         let looks = || self.fake.looks() + self.fake.quick_looks();
         let enough = looks() + times;
@@ -72,7 +72,7 @@ impl Rig {
         }
     }
 
-    /// The fan-out passes it on at once.
+    /// Changes the state and the dispatched inputs together.
     fn change_state(&self, change: impl FnOnce(&mut ClusterState)) {
         self.state.send_modify(|state| change(Arc::make_mut(state)));
         self.inputs.send_modify(|inputs| inputs.state = self.state.borrow().clone());
@@ -85,7 +85,7 @@ impl Rig {
     }
 }
 
-/// All servers are down, and none of them stays in.
+/// Marks all servers down, with a floor of 0.
 fn empty_pool(state: &mut ClusterState) {
     state.verdicts.values_mut().for_each(|verdict| verdict.0 = crate::rules::Verdict::Down);
     state.rules.services.values_mut().for_each(|service| service.when_down.floor = Some(crate::model::Floor::Servers(0)));
@@ -96,7 +96,7 @@ fn pool(fake: &FakeDataPlane) -> usize {
 }
 
 #[tokio::test]
-async fn nothing_is_done_before_the_state_is_loaded_or_without_a_cluster() {
+async fn does_nothing_until_the_state_is_loaded() {
     let fake = FakeDataPlane::default();
     let rig = Rig::new("unloaded", &fake, ReconcileInputs { loaded: false, ..director() });
     sleep(Duration::from_millis(50)).await;
@@ -110,7 +110,7 @@ async fn nothing_is_done_before_the_state_is_loaded_or_without_a_cluster() {
 }
 
 #[tokio::test]
-async fn rules_reach_the_kernel_and_changes_follow_at_once() {
+async fn configuration_and_changes_reach_the_kernel() {
     let fake = FakeDataPlane::default();
     let mut rig = Rig::new("rules", &fake, director());
     let report = rig.until(|report| report.ready).await;
@@ -128,7 +128,7 @@ async fn rules_reach_the_kernel_and_changes_follow_at_once() {
 }
 
 #[tokio::test]
-async fn a_kernel_that_has_the_rules_already_is_taken_over_without_a_step() {
+async fn matching_kernel_is_adopted_without_steps() {
     let fake = FakeDataPlane::default();
     let mut first = Rig::new("adopt", &fake, director());
     first.until(|report| report.ready).await;
@@ -142,7 +142,7 @@ async fn a_kernel_that_has_the_rules_already_is_taken_over_without_a_step() {
 }
 
 #[tokio::test]
-async fn hand_edits_of_ours_are_put_back_and_others_services_left_alone() {
+async fn drift_is_reverted_and_foreign_services_stay() {
     let fake = FakeDataPlane::default();
     let foreign = ServiceKey::Address { protocol: Protocol::Tcp, address: host(200), port: 80 };
     let mut rig = Rig::new("drift", &fake, director());
@@ -167,7 +167,7 @@ async fn hand_edits_of_ours_are_put_back_and_others_services_left_alone() {
 }
 
 #[tokio::test]
-async fn a_kernel_that_takes_long_to_read_is_looked_at_quickly_in_between_and_hand_edits_are_found_all_the_same() {
+async fn slow_kernel_uses_drift_checks() {
     let fake = FakeDataPlane::default();
     fake.set_slowness(Duration::from_millis(100));
     let mut rig = Rig::new("slow", &fake, director());
@@ -188,8 +188,8 @@ async fn a_kernel_that_takes_long_to_read_is_looked_at_quickly_in_between_and_ha
         kernel.services.get_mut(&http()).unwrap().dests.remove(&dest(21)).unwrap();
     });
     rig.until(|report| report.drifts == 1).await;
-    assert_eq!((pool(&fake), fake.looks()), (3, looks), "no more is read than what somebody has changed");
-    // What the inputs say anew never waits for the next whole look.
+    assert_eq!((pool(&fake), fake.looks()), (3, looks), "only the changed entries are read");
+    // Input changes never wait for the next full read.
     rig.change_state(empty_pool);
     rig.until(|report| report.steps_last == 3).await;
     assert_eq!(pool(&fake), 0);
@@ -197,7 +197,7 @@ async fn a_kernel_that_takes_long_to_read_is_looked_at_quickly_in_between_and_ha
 }
 
 #[tokio::test]
-async fn a_vip_that_left_the_rules_is_cleaned_up_even_when_the_agent_was_down_meanwhile() {
+async fn vip_removed_while_stopped_is_cleaned_up() {
     let fake = FakeDataPlane::default();
     let mut rig = Rig::new("left", &fake, director());
     rig.until(|report| report.ready).await;
@@ -208,13 +208,13 @@ async fn a_vip_that_left_the_rules_is_cleaned_up_even_when_the_agent_was_down_me
     let mut rig = Rig::again(dir.clone(), &fake, ReconcileInputs { state: Arc::new(state), ..director() });
     rig.until(|report| report.applied_revision == 5).await;
     assert_eq!(fake.state().services.len(), 0);
-    // From now on the address is anybody's.
+    // The address is no longer claimed.
     assert_eq!(Owned::open(&dir).unwrap().claims(), &Claims::default());
     rig.stop().await;
 }
 
 #[tokio::test]
-async fn a_node_that_is_no_director_any_more_gets_its_ipvs_settings_back() {
+async fn former_director_restores_ipvs_settings() {
     let fake = FakeDataPlane::default();
     let mut rig = Rig::new("demoted", &fake, director());
     rig.until(|report| report.ready).await;
@@ -226,7 +226,7 @@ async fn a_node_that_is_no_director_any_more_gets_its_ipvs_settings_back() {
 }
 
 #[tokio::test]
-async fn a_director_forwards_packets_of_others_only_as_long_as_it_translates() {
+async fn ip_forward_is_on_only_for_nat() {
     let fake = FakeDataPlane::default();
     let names = ["net/ipv4/ip_forward", "net/ipv4/conf/all/send_redirects", "net/ipv4/conf/eth0/send_redirects"];
     fake.edit(|kernel| {
@@ -250,7 +250,7 @@ async fn a_director_forwards_packets_of_others_only_as_long_as_it_translates() {
 }
 
 #[tokio::test]
-async fn a_director_that_may_not_change_ipvs_settings_says_so_and_serves() {
+async fn read_only_sysctls_are_reported_but_not_fatal() {
     let fake = FakeDataPlane::default();
     fake.break_steps(vec![set(&RESCHEDULING[0])]);
     let mut rig = Rig::new("read-only", &fake, director());
@@ -260,14 +260,14 @@ async fn a_director_that_may_not_change_ipvs_settings_says_so_and_serves() {
 }
 
 #[tokio::test]
-async fn a_real_server_says_in_place_only_when_it_is() {
+async fn real_server_reports_ready_only_when_it_is() {
     let fake = FakeDataPlane::default();
     fake.break_steps(vec![set(&ARP_SILENCE[0])]);
     let mut rig = Rig::new("in-place", &fake, real_server());
     let report = rig.until(|report| report.error.is_some()).await;
     let word = report.in_place[&vip_name()].clone().unwrap_err();
     assert!(word.contains("arp_ignore"), "{word}");
-    assert!(fake.state().lo_addresses.is_empty(), "the address would have leaked");
+    assert!(fake.state().lo_addresses.is_empty(), "the server would have answered ARP for the VIP");
     fake.break_steps(vec![]);
     let report = rig.until(|report| report.error.is_none()).await;
     assert_eq!((report.in_place, report.ready), ([(vip_name(), Ok(()))].into(), false));
@@ -282,7 +282,7 @@ async fn a_real_server_says_in_place_only_when_it_is() {
 }
 
 #[tokio::test]
-async fn a_failing_step_stops_no_other_and_readiness_outlasts_a_lost_race() {
+async fn only_persistent_failures_end_readiness() {
     let fake = FakeDataPlane::default();
     let mut rig = Rig::new("failing", &fake, director());
     rig.until(|report| report.ready).await;
@@ -296,7 +296,7 @@ async fn a_failing_step_stops_no_other_and_readiness_outlasts_a_lost_race() {
     let report = rig.until(|report| report.error.is_some()).await;
     assert!(report.ready);
     assert_eq!(pool(&fake), 3);
-    assert!(report.unprogrammed.is_empty(), "a lost race with a hand edit is no fault of this director");
+    assert!(report.unprogrammed.is_empty(), "losing one race with a manual edit is not a fault");
     let report = rig.until(|report| !report.ready).await;
     let of_group = &report.unprogrammed[&vip_name()];
     assert_eq!((of_group.failed, of_group.services), (1, 1));
@@ -307,7 +307,7 @@ async fn a_failing_step_stops_no_other_and_readiness_outlasts_a_lost_race() {
 }
 
 #[tokio::test]
-async fn a_director_that_cannot_see_its_kernel_says_so_and_stays_what_it_was() {
+async fn read_errors_are_reported_and_keep_readiness() {
     let fake = FakeDataPlane::default();
     fake.set_blind(true);
     let mut rig = Rig::new("blind", &fake, director());
@@ -320,7 +320,7 @@ async fn a_director_that_cannot_see_its_kernel_says_so_and_stays_what_it_was() {
 }
 
 #[tokio::test]
-async fn a_director_without_ipvs_is_ready_as_long_as_there_are_no_services() {
+async fn ipvs_is_needed_only_with_services() {
     let mut inputs = director();
     let rules = inputs.state.rules.clone();
     Arc::make_mut(&mut inputs.state).rules.services.clear();
@@ -328,12 +328,12 @@ async fn a_director_without_ipvs_is_ready_as_long_as_there_are_no_services() {
     rig.until(|report| report.ready && report.error.is_none()).await;
     rig.change_state(|state| state.rules = rules);
     let report = rig.until(|report| !report.ready).await;
-    assert!(report.error.is_some_and(|error| error.contains("no IPVS")));
+    assert!(report.error.is_some_and(|error| error.contains("IPVS is not available")));
     rig.stop().await;
 }
 
 #[tokio::test]
-async fn leaving_takes_everything_of_ours_away_and_nothing_else() {
+async fn withdraw_removes_only_our_state() {
     let fake = FakeDataPlane::default();
     let foreign = ServiceKey::Address { protocol: Protocol::Tcp, address: host(200), port: 80 };
     let both = crate::reconcile::fixture::roles(&[Role::Director, Role::RealServer]);
@@ -350,18 +350,18 @@ async fn leaving_takes_everything_of_ours_away_and_nothing_else() {
     let mut owned = Owned::open(&dir).unwrap();
     fake.break_steps(vec![Step::Ipvs(IpvsStep::RemoveService(http()))]);
     let error = withdraw(&mut fake.clone(), &mut owned).await.unwrap_err();
-    assert!(error.to_string().starts_with("1 of our entries stay in the kernel: cannot remove service"), "{error}");
+    assert!(error.to_string().starts_with("could not remove 1 of the agent's kernel entries: cannot remove service"), "{error}");
     fake.break_steps(vec![]);
     withdraw(&mut fake.clone(), &mut owned).await.unwrap();
     let left = fake.state();
     assert_eq!(left.services.keys().copied().collect::<Vec<_>>(), [foreign]);
     assert_eq!(left.lo_addresses, [host(200)].into());
-    assert_eq!(left.settings, FakeDataPlane::default().state().settings, "the former settings are back");
+    assert_eq!(left.settings, FakeDataPlane::default().state().settings, "the original settings are restored");
     assert_eq!(Owned::open(&dir).unwrap().claims(), &Claims::default());
 }
 
 #[tokio::test]
-async fn sync_daemons_start_after_the_services_and_each_start_to_hear_is_told() {
+async fn sync_daemon_starts_are_last_and_counted() {
     let fake = FakeDataPlane::default();
     fake.edit(|kernel| {
         kernel.settings.extend(SYNC_DAEMONS.map(|daemon| (daemon.to_owned(), STOPPED.to_owned())));
@@ -378,6 +378,6 @@ async fn sync_daemons_start_after_the_services_and_each_start_to_hear_is_told() 
     assert!(fake.take_done().last().is_some_and(Step::begins_to_hear));
     fake.edit(|kernel| drop(kernel.settings.insert(SYNC_DAEMONS[1].to_owned(), STOPPED.to_owned())));
     let report = rig.until(|report| report.hearings == 2).await;
-    assert_eq!((report.drifts, report.drifted.len()), (1, 1), "that is somebody else's doing");
+    assert_eq!((report.drifts, report.drifted.len()), (1, 1), "a stopped daemon is drift");
     rig.stop().await;
 }

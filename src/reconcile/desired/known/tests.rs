@@ -1,4 +1,4 @@
-//! What is remembered against what would be worked out, whatever happens.
+//! Checks cached results against fresh computation.
 
 use super::*;
 use crate::{
@@ -19,7 +19,7 @@ fn change_few(known: &mut KnownServices, inputs: &ReconcileInputs) -> Option<Vec
     known.change_few(inputs, &mut SlowStart::default(), BootInstant::default())
 }
 
-/// One of the things that happen to a director's inputs, by number. It concerns `server`, if any.
+/// Applies change number `what` to a director's inputs. Some changes affect `server`.
 fn happens(inputs: &mut ReconcileInputs, what: u8, server: &str) {
     let of_service =
         |state: &mut ClusterState, service: &str| state.rules.services.remove(&name::<ServiceName>(service)).unwrap();
@@ -75,7 +75,7 @@ fn happens(inputs: &mut ReconcileInputs, what: u8, server: &str) {
 
 proptest! {
     #[test]
-    fn what_is_remembered_is_what_would_be_worked_out(
+    fn cached_result_equals_fresh_result(
         happenings in vec((0..23_u8, 1..=3_u8, any::<bool>(), any::<bool>()), 1..30),
     ) {
         let (mut inputs, mut observed, mut known) = (director(), KernelState::default(), KnownServices::default());
@@ -96,7 +96,7 @@ proptest! {
 }
 
 #[test]
-fn only_the_service_that_changes_is_worked_out_again() {
+fn only_the_changed_service_is_recomputed() {
     let (mut inputs, observed, mut known) = (director(), KernelState::default(), KnownServices::default());
     happens(&mut inputs, 8, "r1");
     let before = desired(&mut known, &inputs, &observed);
@@ -112,10 +112,10 @@ fn only_the_service_that_changes_is_worked_out_again() {
 }
 
 #[test]
-fn a_change_of_one_service_is_told_without_the_others_and_one_that_takes_more_is_not() {
+fn fast_path_handles_simple_changes_only() {
     let (mut inputs, observed, mut known) = (director(), KernelState::default(), KnownServices::default());
     happens(&mut inputs, 8, "r1");
-    assert!(change_few(&mut known, &inputs).is_none(), "nothing is known yet");
+    assert!(change_few(&mut known, &inputs).is_none(), "the cache is empty");
     let before = desired(&mut known, &inputs, &observed);
     happens(&mut inputs, 7, "r1");
     let changed = change_few(&mut known, &inputs).unwrap();
@@ -123,8 +123,8 @@ fn a_change_of_one_service_is_told_without_the_others_and_one_that_takes_more_is
     assert_eq!((*key, from), (http(), &before.services[&http()]));
     let weights = |service: &IpvsService| service.dests.values().map(|dest| dest.weight).collect::<Vec<_>>();
     assert_eq!([weights(from), weights(to)], [[21, 22, 23], [22, 22, 23]]);
-    assert!(change_few(&mut known, &inputs).unwrap().is_empty(), "it is done");
-    // A service that goes, servers of which it takes the kernel to know whether they are in, and an address that is everybody's concern.
+    assert!(change_few(&mut known, &inputs).unwrap().is_empty(), "already applied");
+    // A removed service, a missing verdict that needs the kernel's state, and a new node address.
     for (what, server) in [(9, "r1"), (2, "r1"), (15, "r1")] {
         happens(&mut inputs, what, server);
         assert!(change_few(&mut known, &inputs).is_none(), "{what}");
@@ -133,7 +133,7 @@ fn a_change_of_one_service_is_told_without_the_others_and_one_that_takes_more_is
 }
 
 #[test]
-fn a_server_waits_for_the_settings_by_which_its_answers_come_back() {
+fn fast_path_is_skipped_when_settings_change() {
     let (mut inputs, observed, mut known) = (director(), KernelState::default(), KnownServices::default());
     happens(&mut inputs, 17, "r1");
     desired(&mut known, &inputs, &observed);

@@ -92,7 +92,7 @@ fn shared_port_follows_the_director_then_its_vip() {
     assert_eq!(next_hops(&before), [host(11), host(12)]);
     link(&mut inputs, "d2").is_in_service = false;
     assert_eq!(next_hops(&decide(&inputs, &installed(&before))), [host(11), host(101)]);
-    // A takeover is heard before the old holder is missed.
+    // Gossip reports the takeover before it reports the old holder as unreachable.
     link(&mut inputs, "d2").is_in_service = true;
     link(&mut inputs, "d1").holds.insert(name("g101"));
     assert_eq!(next_hops(&decide(&inputs, &installed(&before))), [vip(), host(101)]);
@@ -107,7 +107,7 @@ fn restart_without_gossip_changes_nothing() {
 }
 
 #[test]
-fn unknown_director_keeps_strangers_on_the_vip() {
+fn unknown_director_keeps_other_senders_on_the_vip() {
     let mut inputs = server(&[tcp(80)]);
     inputs.directors.remove(&name::<NodeName>("d2"));
     assert_eq!(filter(&decide(&inputs, &kernel())).other_senders, OtherSenders::DirectFrom([].into()));
@@ -129,7 +129,7 @@ fn groups_beyond_the_marks_are_tracked() {
 }
 
 #[test]
-fn all_ports_spare_the_machines_own() {
+fn all_ports_exclude_the_hosts_own() {
     let desired = decide(&server(&[Listener::Mark(0x1001), tcp(80)]), &kernel());
     let of_tcp = filter(&desired).services.iter().filter(|service| service.endpoint.protocol == Protocol::Tcp);
     let listed: Vec<String> = of_tcp.map(|service| format!("{} {}", service.endpoint.ports, service.is_tracked)).collect();

@@ -1,6 +1,7 @@
-//! Chooses the address from which programs on the active director reach its own services. Pure.
+//! Chooses the address from which programs on the active director reach its own services. No I/O.
 //!
-//! Only direct routing and tunnels need one: their servers have the VIP, and would answer themselves.
+//! Only direct routing and tunnels need one: their servers have the VIP, and would respond to
+//! themselves.
 
 use crate::reconcile::desired::{Desired, DesiredInput, is_here, service_keys};
 use crate::{
@@ -15,7 +16,7 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-/// Most pairs of VIP and port that are covered. The table is read back twice a second.
+/// The limit on VIP and port pairs, since the table is read back twice a second.
 const MOST: usize = 1024;
 
 /// One setting for each address of this director that is used.
@@ -35,7 +36,8 @@ pub(super) fn settings(input: &DesiredInput<'_>, desired: &Desired) -> Vec<Setti
     tables.into_iter().map(|(own, (relay, services))| local_clients(own, relay, &services)).collect()
 }
 
-/// This director's address in a server's network, else in the VIP's; and for IPv4 that server's.
+/// This director's address in a server's network, or else in the VIP's. For IPv4 it also returns
+/// that server's address as the relay.
 fn addresses(input: &DesiredInput<'_>, service: &Service, vip: IpAddr) -> Option<(IpAddr, Option<IpAddr>)> {
     let mut servers = service.servers.values().filter(|server| server.forward.needs_vip() && !is_here(input, server));
     let server = servers.find(|server| server.address.is_ipv4() == vip.is_ipv4())?.address;

@@ -1,4 +1,4 @@
-//! What directors need to tell each other of connections.
+//! Tests of the connection sync settings.
 
 use super::{decide_with, with_state};
 use crate::{
@@ -10,7 +10,7 @@ use crate::{
     },
 };
 
-/// What the settings are to be, by their names.
+/// The desired value of a setting.
 fn wanted(inputs: &ReconcileInputs, name: &str) -> Option<String> {
     let networks = [((host(11), 24), "eth0".to_owned())].into();
     let desired = decide_with(inputs, &KernelState { networks, ..KernelState::default() });
@@ -22,7 +22,7 @@ fn synchronised(inputs: ReconcileInputs) -> ReconcileInputs {
 }
 
 #[test]
-fn directors_tell_and_hear_on_the_agents_interface_or_on_the_one_that_is_named() {
+fn daemons_use_the_agent_or_configured_interface() {
     let daemons = |inputs: &ReconcileInputs| SYNC_DAEMONS.map(|name| wanted(inputs, name));
     assert_eq!(daemons(&director()), [None, None]);
     let inputs = synchronised(director());
@@ -32,7 +32,7 @@ fn directors_tell_and_hear_on_the_agents_interface_or_on_the_one_that_is_named()
 }
 
 #[test]
-fn nobody_hears_of_connections_without_services_and_none_but_directors_do() {
+fn daemons_need_services_and_the_director_role() {
     let without = with_state(director(), |state| {
         state.rules.ipvs.sync = Some(ConnectionSync::default());
         state.rules.services.clear();
@@ -43,7 +43,7 @@ fn nobody_hears_of_connections_without_services_and_none_but_directors_do() {
 }
 
 #[test]
-fn how_often_connections_are_told_of_is_the_administrators_choice() {
+fn configured_refresh_period_overrides_the_default() {
     assert_eq!(wanted(&synchronised(director()), "net/ipv4/vs/sync_refresh_period").as_deref(), Some("30"));
     let chosen = with_state(director(), |state| {
         state.rules.ipvs.sync = Some(ConnectionSync::default());
@@ -53,7 +53,7 @@ fn how_often_connections_are_told_of_is_the_administrators_choice() {
 }
 
 #[test]
-fn directors_speak_the_version_of_the_protocol_that_has_all_of_a_connection() {
+fn sync_protocol_version_is_one() {
     assert_eq!(wanted(&synchronised(director()), "net/ipv4/vs/sync_version").as_deref(), Some("1"));
 }
 

@@ -1,4 +1,4 @@
-//! What becomes of a pool over time. The first lines of `histories.txt` say how to write a history.
+//! Table-driven tests of a pool over time. The header of `histories.txt` explains the format.
 
 use super::{maintenance::say, *};
 use crate::{
@@ -12,18 +12,18 @@ use std::time::Duration;
 
 const SERVERS: [&str; 3] = ["r1", "r2", "r3"];
 
-/// A server's name, what is known of it, and what IPVS must have of it.
+/// A server's name, its inputs, and its expected IPVS state.
 type Row<'a> = (&'a str, String, String);
 
 fn row(line: &str) -> Row<'_> {
     let (known, wanted) = line.split_once('>').unwrap_or_else(|| panic!("`{line}` has no `>`"));
     let (name, known) = known.trim().split_once(' ').unwrap_or((known.trim(), ""));
     let [known, wanted] = [known, wanted].map(|signs| signs.split_whitespace().collect::<String>());
-    assert!(known.is_empty() || known.len() == wanted.len(), "`{line}` has more signs on one side");
+    assert!(known.is_empty() || known.len() == wanted.len(), "`{line}` has sides of different lengths");
     (name, known, wanted)
 }
 
-/// The service has these keys besides its own.
+/// A cluster whose service has these additional TOML keys.
 fn cluster_with(keys: &str) -> ClusterState {
     let mut state = cluster();
     SERVERS.iter().for_each(|of| server(&mut state, of).weight = Weight(1));
@@ -32,7 +32,7 @@ fn cluster_with(keys: &str) -> ClusterState {
     state
 }
 
-/// What a director knows in one second.
+/// A director's inputs for one second.
 fn known_now(state: &mut ClusterState, letters: [char; 3]) -> ReconcileInputs {
     let each = || SERVERS.into_iter().zip(letters);
     for (server, letter) in each() {
@@ -66,7 +66,7 @@ fn sign(service: &Service, in_ipvs: &IpvsService, server: &str) -> char {
     }
 }
 
-/// What IPVS has of each row's server.
+/// The IPVS state of each row's server, one symbol per second.
 fn signs(keys: &str, rows: &[Row<'_>]) -> Vec<String> {
     let (mut state, mut kernel, mut slow_start) = (cluster_with(keys), KernelState::default(), SlowStart::default());
     let mut signs = vec![String::new(); rows.len()];
@@ -86,7 +86,7 @@ fn signs(keys: &str, rows: &[Row<'_>]) -> Vec<String> {
 }
 
 #[test]
-fn every_pool_becomes_what_its_history_tells() {
+fn pools_follow_their_histories() {
     let lines: Vec<&str> = include_str!("histories.txt").lines().filter(|line| !line.starts_with('#')).collect();
     for history in lines.split(|line| line.trim().is_empty()).filter(|history| !history.is_empty()) {
         let (keys, rows): (Vec<&str>, Vec<&str>) = history[1..].iter().copied().partition(|line| line.contains(" = "));

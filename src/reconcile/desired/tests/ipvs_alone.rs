@@ -1,4 +1,4 @@
-//! For which VIPs a director takes no packets itself.
+//! Tests of which VIPs a director does not accept packets for.
 
 use super::{decide, server, with_state};
 use crate::{
@@ -9,7 +9,7 @@ use crate::{
 };
 use std::net::Ipv4Addr;
 
-/// Those VIPs, where the group's packets are for IPVS alone, and `change` is made besides.
+/// The IPVS-only VIPs of a group with `accept = false`, after `change`.
 fn left_to_ipvs(change: impl FnOnce(&mut ClusterState)) -> Option<String> {
     let inputs = with_state(director(), |state| {
         let instance = VrrpInstance { accept: false, ..VrrpInstance::new(51) };
@@ -21,7 +21,7 @@ fn left_to_ipvs(change: impl FnOnce(&mut ClusterState)) -> Option<String> {
 }
 
 #[test]
-fn a_director_leaves_packets_to_ipvs_unless_it_owns_the_vips_or_serves_them_itself() {
+fn vips_are_ipvs_only_unless_owned_or_served() {
     assert_eq!(left_to_ipvs(|_| {}), Some(vip().to_string()));
     assert_eq!(left_to_ipvs(|state| state.rules.vips.get_mut(&vip_name()).unwrap().vrrp = Some(VrrpInstance::new(51))), None);
     let owns = |state: &mut ClusterState| {

@@ -1,4 +1,4 @@
-//! What administrators say of a server counts before health, floor and path faults.
+//! Administrative state overrides health, the floor and path faults.
 
 use super::*;
 use crate::model::{Maintenance, MaintenanceChange};
@@ -16,7 +16,7 @@ fn weights(desired: &Desired) -> Vec<(u8, u32)> {
 }
 
 #[test]
-fn a_drained_server_has_weight_0_a_disabled_one_is_out_and_a_weight_by_hand_counts() {
+fn drain_disable_and_weight_override_apply() {
     let inputs = with_state(director(), |state| {
         say(state, "r1", MaintenanceChange::Drain);
         say(state, "r2", MaintenanceChange::Disable);
@@ -24,16 +24,16 @@ fn a_drained_server_has_weight_0_a_disabled_one_is_out_and_a_weight_by_hand_coun
     });
     let wanted = decide_with(&inputs, &kernel_with(&[21, 22, 23]));
     assert_eq!(weights(&wanted), [(21, 0), (23, 7)]);
-    assert_eq!(reason(&wanted, "r1"), "up, VIP in place; drained by an administrator");
+    assert_eq!(reason(&wanted, "r1"), "up, VIP ready; drained by an administrator");
     assert_eq!(presence(&wanted, "r2"), Presence::Out(OutReason::Disabled));
-    assert_eq!(reason(&wanted, "r3"), "up, VIP in place; weight set by an administrator");
-    // A director whose worker has just restarted changes no more than that.
+    assert_eq!(reason(&wanted, "r3"), "up, VIP ready; weight set by an administrator");
+    // A director whose worker has just restarted does the same.
     let silent = decide_with(&ReconcileInputs { in_place: Arc::default(), ..inputs }, &kernel_with(&[21, 22, 23]));
     assert_eq!(weights(&silent), [(21, 0), (23, 7)]);
 }
 
 #[test]
-fn a_server_out_of_service_is_no_part_of_the_floor_and_the_sorry_server_answers_when_all_are() {
+fn floor_and_sorry_server_ignore_drained_servers() {
     let all = ["r1", "r2", "r3"];
     let drained = with_state(director(), |state| all.iter().for_each(|server| say(state, server, MaintenanceChange::Drain)));
     assert_eq!(weights(&decide(&drained)), [(21, 0), (22, 0), (23, 0)]);
@@ -41,7 +41,7 @@ fn a_server_out_of_service_is_no_part_of_the_floor_and_the_sorry_server_answers_
         all_down(state);
         say(state, "r1", MaintenanceChange::Disable);
     });
-    assert_eq!(servers(&decide(&disabled)), [22], "the last one that counts stays in");
+    assert_eq!(servers(&decide(&disabled)), [22], "the last eligible server stays in");
     let mut sorry = server(&mut cluster(), "r1").clone();
     (sorry.address, sorry.agentless) = (host(99), true);
     let with_sorry = with_state(director(), |state| {
@@ -59,7 +59,7 @@ fn some_change() -> impl Strategy<Value = Option<MaintenanceChange>> {
 
 proptest! {
     #[test]
-    fn no_health_brings_new_connections_to_a_server_that_is_out_of_service(
+    fn drained_or_disabled_servers_never_get_connections(
         said in prop::array::uniform3(some_change()), down in prop::array::uniform3(any::<bool>()), unseen in prop::array::uniform3(any::<bool>()),
         floor in 0_u16..4, kernel in prop::sample::subsequence(vec![21_u8, 22, 23], 0..=3)
     ) {

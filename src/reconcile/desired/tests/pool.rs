@@ -1,28 +1,27 @@
-//! Which servers of a failing pool are in, and with which weight, against a twin that is too simple to be wrong; and the sorry server below the quorum.
+//! Checks pool decisions against a simple reference model, and tests the sorry server below quorum.
 
 use super::{maintenance::say, *};
 use crate::model::{MaintenanceChange, NodeName, PoolQuorum};
 use proptest::prelude::*;
 
 const SERVERS: [&str; 3] = ["r1", "r2", "r3"];
-/// Their addresses, and their weights in the rules.
+/// Their last address bytes, which are also their configured weights.
 const NUMBERS: [u8; 3] = [21, 22, 23];
 const SORRY: u8 = 99;
 
-/// What is known of one server.
+/// The inputs for one server.
 #[derive(Clone, Debug)]
 struct Known {
     verdict: Option<Verdict>,
     said: Option<MaintenanceChange>,
-    /// Whether its agent says that the VIP is ready; `None`: it has said nothing yet.
+    /// The VIP readiness that its agent reports, or `None` before the first report.
     is_ready: Option<bool>,
-    /// Whether this director's own check reaches it.
+    /// True if this director's own check passes.
     is_reached: bool,
-    /// Whether the kernel sends to it.
     is_in_kernel: bool,
 }
 
-/// What a service says of a pool that fails.
+/// A service's failure settings.
 #[derive(Clone, Debug)]
 struct Keys {
     floor: Option<u16>,
@@ -30,9 +29,9 @@ struct Keys {
     quorum: Option<u32>,
 }
 
-/// The destinations with their weights, worked out step by step as docs/isolation.md tells it.
+/// The reference model: destinations and weights, computed step by step as documented.
 fn twin(known: &[Known], keys: &Keys) -> BTreeMap<u8, u32> {
-    // What administrators leave of a server's weight; `None`: it is disabled.
+    // Each server's weight after administrative changes, or `None` if it is disabled.
     let weights: Vec<Option<u32>> = known
         .iter()
         .zip(NUMBERS)
@@ -47,14 +46,14 @@ fn twin(known: &[Known], keys: &Keys) -> BTreeMap<u8, u32> {
     let is_down = |n: usize| known[n].verdict == Some(Verdict::Down);
     let is_unknown = |n: usize| known[n].verdict.is_none() || (!is_down(n) && known[n].is_ready.is_none());
 
-    // A server that is up and ready is in, and one of which something is not known yet stays as it is.
+    // A server that is up and ready is in. One with an unknown state stays as it is.
     let mut is_in = [0, 1, 2].map(|n| {
         let is_well = !is_down(n) && !is_unknown(n) && known[n].is_ready == Some(true);
         weights[n].is_some() && (is_well || (is_unknown(n) && known[n].is_in_kernel))
     });
     let mut is_waited_for = [0, 1, 2].map(|n| weights[n].is_some() && is_unknown(n) && !is_in[n]);
 
-    // What the director does not reach is out, if another one is left that gets connections.
+    // Unreachable servers are out if another one remains to take connections.
     let mut has_failed = [0, 1, 2].map(|n| weights[n].is_some() && is_down(n));
     if (0..3).any(|n| is_in[n] && weight(n) > 0 && known[n].is_reached) {
         for n in (0..3).filter(|n| !known[*n].is_reached) {
@@ -63,7 +62,7 @@ fn twin(known: &[Known], keys: &Keys) -> BTreeMap<u8, u32> {
         }
     }
 
-    // Below the quorum all give way to the sorry server.
+    // Below the quorum all servers yield to the sorry server.
     let in_traffic: u32 = (0..3).filter(|n| !is_down(*n)).map(weight).sum();
     let floor = keys.floor.unwrap_or(if keys.has_sorry_server { 0 } else { 1 });
     let gives_way = keys.has_sorry_server && floor == 0 && keys.quorum.is_some_and(|quorum| in_traffic < quorum);
@@ -72,7 +71,8 @@ fn twin(known: &[Known], keys: &Keys) -> BTreeMap<u8, u32> {
         is_waited_for = [false; 3];
     }
 
-    // Servers that have failed come back until the floor is reached, those first that have connections.
+    // Failed servers come back until the floor is reached, starting with those that have
+    // connections.
     let most = (0..3).filter(|n| weight(*n) > 0).count().min(floor.into());
     for is_in_kernel in [true, false] {
         for n in 0..3 {
@@ -154,23 +154,23 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1000))]
 
     #[test]
-    fn a_pool_is_that_of_the_simple_twin(known in prop::collection::vec(some_server(), 3), keys in some_keys()) {
+    fn pool_matches_the_reference_model(known in prop::collection::vec(some_server(), 3), keys in some_keys()) {
         prop_assert_eq!(weights(&decided(&known, &keys)), twin(&known, &keys));
     }
 }
 
 #[test]
-fn below_its_quorum_a_service_gives_way_to_its_sorry_server_and_says_why() {
+fn sorry_server_takes_over_below_quorum() {
     let known =
         |verdict| Known { verdict: Some(verdict), said: None, is_ready: Some(true), is_reached: true, is_in_kernel: true };
     let keys = Keys { floor: None, has_sorry_server: true, quorum: Some(45) };
     let wanted = decided(&[known(Verdict::Down), known(Verdict::Up), known(Verdict::Up)], &keys);
-    assert_eq!(servers(&wanted), [22, 23], "they have weight 45 together");
+    assert_eq!(servers(&wanted), [22, 23], "their weights add up to 45");
     let wanted = decided(&[known(Verdict::Up), known(Verdict::Up), known(Verdict::Down)], &keys);
     assert_eq!(servers(&wanted), [SORRY]);
     assert_eq!(
         reason(&wanted, "r1"),
-        "its service has lost its quorum: its servers that take traffic have weight 43 of 66 together, and its quorum is 45; the sorry server 192.0.2.99 answers"
+        "the service is below its quorum: its servers that take traffic have weight 43 of 66 together, and its quorum is 45; traffic goes to the sorry server 192.0.2.99"
     );
     assert!(reason(&wanted, "r3").starts_with("2 of 3 say down"), "{}", reason(&wanted, "r3"));
 }

@@ -1,10 +1,10 @@
-//! What a real server needs for each way of forwarding, and where its answers go.
+//! Tests of a real server's requirements.
 
 use super::*;
 use crate::reconcile::fixture::real_server;
 
 #[test]
-fn a_real_server_carries_the_vips_of_its_services_and_forwards_nothing() {
+fn real_server_has_vips_and_no_services() {
     let wanted = decide(&real_server());
     assert_eq!((wanted.lo_vips.clone(), wanted.services.len(), wanted.decisions.iter().count()), ([vip()].into(), 0, 0));
     assert_eq!(wanted.serves, [(vip_name(), Ok(Needs { addresses: [vip()].into(), ..Needs::default() }))].into());
@@ -16,7 +16,7 @@ fn a_real_server_carries_the_vips_of_its_services_and_forwards_nothing() {
 }
 
 #[test]
-fn what_the_agent_of_an_agentless_server_cannot_do_keeps_no_group_from_being_ready() {
+fn agentless_server_never_blocks_readiness() {
     let is_ready = |agentless| {
         let inputs = with_state(real_server(), |state| {
             let r1 = server(state, "r1");

@@ -1,10 +1,10 @@
-//! Changes of the inputs: how soon they are in the kernel, and that they do not keep the loop from looking at it.
+//! Input changes reach the kernel promptly and do not starve drift checks.
 
 use super::*;
 use crate::reconcile::fixture::{down, target};
 
 #[tokio::test]
-async fn a_verdict_is_in_the_kernel_before_the_fan_out_has_passed_it_on_which_then_is_no_news() {
+async fn verdict_is_applied_once_ahead_of_the_dispatcher() {
     let fake = FakeDataPlane::default();
     let mut rig = Rig::new("ahead", &fake, director());
     rig.until(|report| report.ready).await;
@@ -19,12 +19,12 @@ async fn a_verdict_is_in_the_kernel_before_the_fan_out_has_passed_it_on_which_th
 }
 
 #[tokio::test]
-async fn a_change_does_not_wait_until_a_large_kernel_is_read() {
+async fn change_does_not_wait_for_a_full_read() {
     let fake = FakeDataPlane::default();
     fake.set_slowness(Duration::from_millis(100));
     let mut rig = Rig::new("news", &fake, director());
     rig.until(|report| report.ready).await;
-    // Longer than this test waits for anything.
+    // Longer than any timeout in this test.
     fake.set_slowness(PATIENCE * 2);
     rig.change_state(empty_pool);
     rig.until(|report| report.steps_last == 3).await;
@@ -33,7 +33,7 @@ async fn a_change_does_not_wait_until_a_large_kernel_is_read() {
 }
 
 #[tokio::test]
-async fn hand_edits_are_found_though_news_never_end() {
+async fn drift_is_found_despite_constant_changes() {
     let fake = FakeDataPlane::default();
     let mut rig = Rig::new("endless", &fake, director());
     rig.until(|report| report.ready).await;
@@ -44,13 +44,13 @@ async fn hand_edits_are_found_though_news_never_end() {
             sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, news).await.expect("not found, even if waited for long");
+    tokio::time::timeout(PATIENCE, news).await.expect("timed out waiting for the drift to be reverted");
     rig.stop().await;
 }
 
-/// The clock stands still while this test has something to do: the next pass cannot begin.
+/// The paused clock does not advance while this test is busy, so the next pass cannot start.
 #[tokio::test(start_paused = true)]
-async fn a_verdict_does_not_wait_for_the_next_pass() {
+async fn verdict_does_not_wait_for_the_next_pass() {
     let fake = FakeDataPlane::default();
     let mut rig = Rig::new("gap", &fake, director());
     rig.until(|report| report.ready).await;
@@ -63,15 +63,16 @@ async fn a_verdict_does_not_wait_for_the_next_pass() {
     rig.stop().await;
 }
 
-/// The server is back before the kernel has left it out, and by then the next pass may begin, for which all is as the last one has left it.
+/// The server recovers while the fast path is still removing it. The next pass then sees the same
+/// inputs as the last one.
 #[tokio::test(start_paused = true)]
-async fn what_went_ahead_of_a_pass_does_not_stay_if_it_is_taken_back() {
+async fn undone_fast_path_change_is_reverted() {
     let fake = FakeDataPlane::default();
     let mut rig = Rig::new("back", &fake, director());
     rig.until(|report| report.ready).await;
     fake.set_step_slowness(PASS_GAP * 2);
     let up = rig.state.borrow().verdicts[&target("r1")].clone();
-    // Which of two things that are ready is seen first is left to chance.
+    // `select!` picks among ready arms at random, so repeat.
     for revision in 5..35 {
         rig.change_state(|state| state.revision = revision);
         rig.until(|report| report.applied_revision == revision).await;
@@ -85,7 +86,7 @@ async fn what_went_ahead_of_a_pass_does_not_stay_if_it_is_taken_back() {
 }
 
 #[tokio::test]
-async fn a_burst_of_changes_is_taken_together() {
+async fn burst_of_changes_is_batched() {
     let fake = FakeDataPlane::default();
     let mut rig = Rig::new("burst", &fake, director());
     rig.until(|report| report.ready).await;
@@ -94,7 +95,7 @@ async fn a_burst_of_changes_is_taken_together() {
         rig.change_state(|state| state.revision = revision);
     }
     rig.until(|report| report.applied_revision == 999).await;
-    assert!(fake.looks() - before < 20, "{} looks for one burst", fake.looks() - before);
+    assert!(fake.looks() - before < 20, "{} full reads for one burst", fake.looks() - before);
     rig.looks(2).await;
     rig.stop().await;
 }

@@ -1,4 +1,4 @@
-//! What the kernel refuses, and what takes long: neither holds up anything else.
+//! Rejected steps and slow reads must not block other work.
 
 use super::*;
 use crate::{
@@ -7,7 +7,7 @@ use crate::{
     rules::Target,
 };
 
-/// The rules have a second service, with a scheduler of its own.
+/// Adds a second service with its own scheduler.
 fn with_mail(scheduler: Scheduler) -> ReconcileInputs {
     let mut inputs = director();
     let state = Arc::make_mut(&mut inputs.state);
@@ -26,11 +26,11 @@ async fn until_pool(fake: &FakeDataPlane, size: usize) {
             sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, changed).await.expect("not changed, even if waited for long");
+    tokio::time::timeout(PATIENCE, changed).await.expect("timed out waiting for the pool to change");
 }
 
 #[tokio::test]
-async fn a_missing_scheduler_holds_up_no_other_service_and_has_no_table_read_anew() {
+async fn missing_scheduler_blocks_no_other_service() {
     let fake = FakeDataPlane::default();
     fake.set_missing(Some(Scheduler::Mh));
     let mut rig = Rig::new("refused", &fake, with_mail(Scheduler::Mh));
@@ -38,19 +38,19 @@ async fn a_missing_scheduler_holds_up_no_other_service_and_has_no_table_read_ane
     let of_group = &report.unprogrammed[&vip_name()];
     assert_eq!((of_group.failed, of_group.services, report.ready), (1, 2, true));
     assert!(report.error.is_some_and(|error| error.contains("and 3 more steps failed")));
-    // Longer than this test waits for anything.
+    // Longer than any timeout in this test.
     fake.set_slowness(PATIENCE * 2);
     rig.change_state(|state| drop(state.verdicts.insert(target("r1"), down())));
     until_pool(&fake, 2).await;
     rig.looks(2).await;
-    assert_eq!(fake.looks(), 1, "all that changed since was the agent's own doing");
+    assert_eq!(fake.looks(), 1, "only the agent has changed the kernel");
 
     fake.set_slowness(Duration::ZERO);
     fake.edit(|kernel| {
         kernel.services.get_mut(&http()).unwrap().dests.remove(&dest(22)).unwrap();
     });
     let report = rig.until(|report| report.drifts > 0).await;
-    assert_eq!((pool(&fake), report.drifted.len()), (2, 1), "nobody has taken away what was never there");
+    assert_eq!((pool(&fake), report.drifted.len()), (2, 1), "the rejected service is not drift");
     fake.set_missing(None);
     let report = rig.until(|report| report.error.is_none()).await;
     assert_eq!((report.unprogrammed.len(), report.drifts, fake.state().services.len()), (0, 1, 2));
@@ -58,7 +58,7 @@ async fn a_missing_scheduler_holds_up_no_other_service_and_has_no_table_read_ane
 }
 
 #[tokio::test]
-async fn a_setting_that_cannot_be_set_holds_up_no_service_and_has_no_table_read_anew() {
+async fn failed_setting_blocks_no_service() {
     let fake = FakeDataPlane::default();
     fake.break_steps(vec![set(&RESCHEDULING[0])]);
     let mut rig = Rig::new("read-only-sysctl", &fake, director());
@@ -72,11 +72,11 @@ async fn a_setting_that_cannot_be_set_holds_up_no_service_and_has_no_table_read_
 }
 
 #[tokio::test]
-async fn who_withdraws_a_node_does_not_wait_until_a_large_kernel_is_read() {
+async fn cancel_does_not_wait_for_a_full_read() {
     let fake = FakeDataPlane::default();
     fake.set_slowness(PATIENCE * 2);
     let rig = Rig::new("ended", &fake, director());
     sleep(Duration::from_millis(50)).await;
-    tokio::time::timeout(PATIENCE, rig.stop()).await.expect("it reads on");
+    tokio::time::timeout(PATIENCE, rig.stop()).await.expect("the read was not cancelled");
     assert_eq!(fake.looks(), 0);
 }
