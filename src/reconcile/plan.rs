@@ -12,10 +12,12 @@ use std::net::IpAddr;
 /// Touches only services and `lo` addresses that the configuration claims, or that `owned` records
 /// from an earlier one. The order is:
 ///
-///     1. Remove VIPs from `lo`, change the return path, restore ARP settings, stop sync daemons.
-///     2. Apply IPVS settings, so that a removed server's connections end with it.
-///     3. Change services, then restore unneeded IPVS settings.
-///     4. Start sync daemons and suppress ARP, then add VIPs to `lo`.
+/// ```text
+/// 1. Remove VIPs from lo, change the return path, restore ARP settings, stop sync daemons.
+/// 2. Apply IPVS settings, so that a removed server's connections end with it.
+/// 3. Change services, then restore unneeded IPVS settings.
+/// 4. Start sync daemons and suppress ARP, then add VIPs to lo.
+/// ```
 ///
 /// Services and servers are removed last, because the kernel keeps removed entries for two minutes
 /// and scans all of them for each server that is added (`ip_vs_trash_get_dest` in
