@@ -17,7 +17,7 @@ pub struct AlarmChange {
 }
 
 impl Alarms {
-    /// Takes in the current conditions, and returns the changes among the critical ones.
+    /// Replaces the current conditions and returns the changes among the critical ones.
     pub fn update(&mut self, conditions: Vec<Condition>) -> Vec<AlarmChange> {
         let critical = conditions.into_iter().filter(|condition| condition.severity == Severity::Critical);
         let former = std::mem::replace(&mut self.0, critical.map(|condition| (condition.key(), condition)).collect());

@@ -1,37 +1,36 @@
-//! Makes one list of what several nodes have written down. Pure.
+//! Merges the event records of several nodes. Pure.
 
 use crate::model::{Event, EventKind, NodeName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// What nodes see each by itself within this time is the same event: a node falls silent for one a little later than for another.
+/// Matching observations by different nodes within this window are one event. Nodes detect an
+/// unreachable peer at slightly different times.
 pub const WITNESSED_WITHIN_MS: u64 = 5000;
 
-/// What a node has answered, or why it has not.
+/// A node's events, or the reason why it did not respond.
 type NodeEvents = (NodeName, Result<Vec<Event>, String>);
 
-/// A node whose record is missing.
+/// A node whose events are missing.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Unheard {
-    /// The node.
     pub node: NodeName,
-    /// Why it has not answered.
     pub why: String,
 }
 
-/// What has happened in the cluster, as far as nodes have answered.
+/// The merged events of all nodes that responded.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct EventHistory {
-    /// In the order of time.
+    /// In time order.
     pub events: Vec<Event>,
-    /// The members whose own events are missing.
+    /// Members whose events are missing.
     pub unheard: Vec<Unheard>,
-    /// There were more events than an answer has room for: of what was before, in Unix milliseconds, only a part is told.
+    /// Set if a node's response was truncated: the history before this time is incomplete.
     pub partial_before_unix_ms: Option<u64>,
 }
 
 impl EventHistory {
-    /// Puts answers together. `most`: how many events each node was asked for.
+    /// Merges the responses. `limit` is the number of events requested from each node.
     pub fn of(answers: impl IntoIterator<Item = NodeEvents>, most: u32) -> Self {
         let (mut all, mut history) = (Vec::new(), Self::default());
         for (node, answer) in answers {
@@ -50,17 +49,17 @@ impl EventHistory {
     }
 }
 
-/// Whether two nodes have seen the same, each by itself.
+/// Returns true if two events are separate observations of the same occurrence.
 pub fn is_same_sight(one: &Event, other: &Event) -> bool {
     one.kind.is_witnessed()
         && (one.kind, &one.subject) == (other.kind, &other.subject)
         && one.unix_ms.abs_diff(other.unix_ms) <= WITNESSED_WITHIN_MS
 }
 
-/// Events in the order of time, each once.
+/// Sorts events by time and removes duplicates.
 fn merge(events: impl IntoIterator<Item = Event>) -> Vec<Event> {
     let mut all: Vec<Event> = events.into_iter().collect();
-    // Those of one entry of the log have one time.
+    // Events of one log entry share a timestamp, so break ties by ID.
     all.sort_by(|a, b| (a.unix_ms, &a.id).cmp(&(b.unix_ms, &b.id)));
     let mut told: Vec<Event> = Vec::with_capacity(all.len());
     let (mut known, mut witnessed) = (BTreeMap::<String, usize>::new(), BTreeMap::<(EventKind, String), usize>::new());
@@ -96,14 +95,14 @@ mod tests {
     }
 
     #[test]
-    fn what_all_have_written_down_is_told_once_and_in_the_order_of_time() {
+    fn duplicates_merge_in_time_order() {
         let log = |n: u64| event(&format!("log/{n}/0"), n * 10, "d1", EventKind::ServerDown);
         let own = event("r1/1", 15, "r1", EventKind::DriftPutBack);
         assert_eq!(ids(&merge([log(2), own, log(1), log(1), log(2)])), ["log/1/0", "r1/1", "log/2/0"]);
     }
 
     #[test]
-    fn a_silence_that_several_nodes_notice_is_one_and_the_next_one_another() {
+    fn observations_merge_only_within_the_window() {
         let silent = |node: &str, unix_ms| event(&format!("{node}/{unix_ms}"), unix_ms, node, EventKind::NodeSilent);
         let heard = |node: &str, unix_ms| event(&format!("{node}/{unix_ms}"), unix_ms, node, EventKind::NodeHeard);
         let told = merge([silent("r1", 300), silent("d2", 100), heard("d2", 400), silent("r2", 5100), silent("d2", 9000)]);
@@ -113,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_not_answered_is_named_and_so_is_from_when_on_the_list_is_whole() {
+    fn missing_nodes_and_truncation_are_reported() {
         let down = |n: u64| event(&n.to_string(), n, "d1", EventKind::ServerDown);
         let name = |node: &str| node.parse::<NodeName>().unwrap();
         let answers = [

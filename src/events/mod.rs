@@ -1,11 +1,9 @@
-//! What has happened in the cluster, for people: every node keeps a record of its own, and any of them puts together what all have.
+//! The cluster's event history and notifications.
 //!
-//! # Layout `rules/history.rs` tells what entries of the Raft log have changed, `observer` what
-//! else a node sees happen. `task` writes both into the node's `record`, which `io` keeps on disk.
-//! `merge` makes one list of the records of several nodes, `news` knows what of it somebody has
-//! seen before. `notifier` decides which events this node hands to a receiver of `[[notify]]`, and
-//! `delivery` sends them. `moves` and `moves_task` tell, as keepalived does, what this node is for
-//! each VIP group.
+//! Every node records events on its own disk: changes made by Raft log entries, and what it
+//! observes locally. Any node can merge the records of all members. For each `[[notify]]` receiver,
+//! one node delivers the events. Separately, each director reports its own VIP state changes to
+//! scripts and FIFOs, as keepalived does. See docs/internals/events.md.
 
 mod alarms;
 pub mod delivery;
@@ -29,11 +27,10 @@ pub use task::{EventSources, run};
 
 use serde::{Deserialize, Serialize};
 
-/// Which events of a node's record are asked for.
+/// Selects events from a node's record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct EventQuery {
-    /// Those that have happened since then, in Unix milliseconds.
     pub since_unix_ms: u64,
-    /// So many of them at most: the latest.
+    /// Return at most this many, keeping the latest.
     pub most: u32,
 }

@@ -1,31 +1,32 @@
-//! What this node is for each VIP group, and which change of that somebody has yet to be told of. Pure.
+//! Tracks this node's state for each VIP group, and decides which change to send to a receiver
+//! next. Pure.
 
 use crate::model::{GroupMove, Holding, MoveState, MoveSubject, Obstacles, Ownership, SyncName, VipGroup, VipName};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What keepalived has where nobody says a priority: directors have none for a lease.
+/// keepalived's default priority, reported for leases, which have none.
 const PRIORITY: u8 = 100;
 
-/// What somebody was last told of each group.
+/// The last state sent to one receiver, per group.
 pub type Told = BTreeMap<MoveSubject, GroupMove>;
 
-/// What this node is for each VIP group, and for those that move together.
+/// This node's state for each VIP group and sync group.
 ///
-/// Nothing waits here for those who are to be told: who is slow is told what is still true, as if it had just happened.
+/// Changes are not queued: a slow receiver gets only the current state.
 #[derive(Clone, Debug, Default)]
 pub struct MoveStates {
-    /// Each with the number of the change that has led to it.
+    /// Each state, with the sequence number of the change that produced it.
     groups: BTreeMap<MoveSubject, (u64, GroupMove)>,
     changes: u64,
-    /// The VIP groups that move together; `None`: the rules are not known yet.
+    /// The members of each sync group. `None` until the configuration is known.
     together: Option<BTreeMap<SyncName, BTreeSet<VipName>>>,
-    /// The guard has said something, or will not any more.
+    /// True once the guard has reported its state, or never will.
     is_known: bool,
     is_last: bool,
 }
 
 impl MoveStates {
-    /// What the guard says now, and the VIP groups of the rules.
+    /// Updates the states from the guard's report and the configured VIP groups.
     pub fn are(&mut self, ownership: &Ownership, obstacles: &Obstacles, rules: &BTreeMap<VipName, VipGroup>) {
         self.is_known = true;
         self.groups.retain(|subject, _| match subject {
@@ -35,7 +36,7 @@ impl MoveStates {
         for (vip, holding) in ownership {
             self.is(state_of(vip, holding, obstacles.contains_key(vip)));
         }
-        // The guard speaks to a new worker before that one has read the rules.
+        // The guard reports to a new worker before that worker has loaded the configuration.
         if ownership.keys().all(|vip| rules.contains_key(vip)) {
             self.move_together(rules);
         }
@@ -64,7 +65,7 @@ impl MoveStates {
             }
             there.insert(sync.clone());
             let (is_whole, now) = (members.len() == vips.len(), state_together(sync, vips.len(), &members));
-            // Otherwise the guard is about to say more of them, or to let go of the rest.
+            // Otherwise the guard is about to report or release the remaining members.
             if is_whole || !self.groups.contains_key(&now.subject) {
                 self.is(now);
             }
@@ -76,7 +77,8 @@ impl MoveStates {
         self.together = Some(together);
     }
 
-    /// The worker's telling ends. With `for_good` the agent ends or the node has left its cluster, and holds nothing any more.
+    /// Ends updates because the worker is stopping. `permanent` means that the agent is stopping or
+    /// the node has left, so all groups are released.
     pub fn end(&mut self, for_good: bool) {
         self.is_last = true;
         if for_good {
@@ -86,12 +88,13 @@ impl MoveStates {
         }
     }
 
-    /// Whether nothing will change any more.
+    /// Returns true if there will be no more changes.
     pub fn is_last(&self) -> bool {
         self.is_last
     }
 
-    /// What comes next for somebody who was told that, and wants to hear of `vips`, or of all where none is named.
+    /// Returns the next change for a receiver that was `last_sent` these states. `vips` filters the
+    /// groups; if it is empty, all match.
     pub fn next(&self, told: &Told, vips: &BTreeSet<VipName>) -> Option<GroupMove> {
         if !self.is_known {
             return None;
@@ -100,7 +103,7 @@ impl MoveStates {
         let is_gone = |former: &&GroupMove| {
             let may_be = match &former.subject {
                 MoveSubject::Vip(vip) => is_named(vip),
-                // Which groups they were is not known any more, but that somebody was told of them.
+                // Its members are no longer known, but the receiver was notified about it.
                 MoveSubject::Sync(_) => self.together.is_some(),
             };
             may_be && !self.groups.contains_key(&former.subject)
@@ -117,7 +120,7 @@ impl MoveStates {
         let (_, now) = self.groups.values().filter(|(_, now)| is_news(now)).min_by_key(|(change, _)| *change)?;
         let former = told.get(&now.subject);
         match (former, now.state) {
-            // It was let go of in between.
+            // The group was released and taken again in the meantime.
             (Some(former), MoveState::Master)
                 if former.state == MoveState::Master && former.since_unix_ms != now.since_unix_ms =>
             {
@@ -134,7 +137,7 @@ impl MoveStates {
     }
 }
 
-/// Takes note of what somebody was told.
+/// Records that `change` was sent to a receiver.
 pub fn note(told: &mut Told, what: GroupMove) {
     match what.state {
         MoveState::Stop => drop(told.remove(&what.subject)),
@@ -157,7 +160,7 @@ fn state_of(vip: &VipName, holding: &Holding, is_barred: bool) -> GroupMove {
     GroupMove { subject: MoveSubject::Vip(vip.clone()), state, priority, epoch, since_unix_ms, rivals }
 }
 
-/// What this node is for `count` groups that move together: MASTER once it is of all of them.
+/// Returns the state of a sync group with `count` members. It is MASTER once all of them are.
 fn state_together(sync: &SyncName, count: usize, members: &[&GroupMove]) -> GroupMove {
     let since = members.iter().filter(|member| member.state == MoveState::Master).map(|member| member.since_unix_ms);
     let (state, since_unix_ms) = if since.clone().count() == count {
@@ -198,7 +201,7 @@ mod tests {
             self.states.are(&ownership, &obstacles, &self.rules);
         }
 
-        /// All lines, each with the epoch that a script is told.
+        /// Returns all pending lines, each with the epoch that a script would get.
         fn hears(&mut self) -> Vec<String> {
             let mut lines = Vec::new();
             while let Some(next) = self.states.next(&self.told, &self.vips) {
@@ -210,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn each_change_is_told_once_as_keepalived_tells_it() {
+    fn each_change_is_sent_once_in_keepalived_format() {
         let mut listener = Listener::new();
         listener.are(&[("web", Holding::NotHeld)], &[]);
         assert_eq!(listener.hears(), ["INSTANCE \"web\" BACKUP 100 -"]);
@@ -219,12 +222,12 @@ mod tests {
         assert_eq!(listener.hears(), ["INSTANCE \"web\" MASTER 100 5"]);
         assert_eq!(listener.hears(), [""; 0]);
         listener.are(&[("web", Holding::NotHeld)], &["web"]);
-        assert_eq!(listener.hears(), ["INSTANCE \"web\" FAULT 100 5"], "with the epoch that it had");
+        assert_eq!(listener.hears(), ["INSTANCE \"web\" FAULT 100 5"], "it keeps the last epoch");
         listener.are(&[("web", Holding::Backup { priority: 140, master: None })], &[]);
         assert_eq!(listener.hears(), ["INSTANCE \"web\" BACKUP 140 5"]);
         listener.are(&[("web", Holding::Master { priority: 140, since_unix_ms: 7, rivals: 0 })], &[]);
         listener.are(&[("web", Holding::Master { priority: 40, since_unix_ms: 7, rivals: 0 })], &[]);
-        assert_eq!(listener.hears(), ["INSTANCE \"web\" MASTER 140 -"], "its priority alone is no move");
+        assert_eq!(listener.hears(), ["INSTANCE \"web\" MASTER 140 -"], "a priority change is not sent");
         let beside = |rivals| [("web", Holding::Master { priority: 140, since_unix_ms: 7, rivals })];
         for rivals in [1, 3] {
             listener.are(&beside(rivals), &[]);
@@ -239,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_slow_is_told_what_is_true_and_that_a_group_was_away_in_between() {
+    fn slow_receiver_gets_current_state_and_releases() {
         let mut listener = Listener::new();
         listener.are(&[("a", HELD), ("b", Holding::NotHeld), ("c", Holding::NotHeld)], &[]);
         listener.hears();
@@ -248,25 +251,25 @@ mod tests {
         let again = Holding::Held { epoch: 7, since_unix_ms: 2000 };
         listener.are(&[("a", again), ("b", Holding::NotHeld), ("c", HELD)], &[]);
         let expected = ["INSTANCE \"c\" MASTER 100 5", "INSTANCE \"a\" BACKUP 100 5", "INSTANCE \"a\" MASTER 100 7"];
-        assert_eq!(listener.hears(), expected, "in the order of the changes, without b, which is what it was");
+        assert_eq!(listener.hears(), expected, "in order of change, without the unchanged b");
     }
 
     #[test]
-    fn a_lease_that_is_won_while_the_group_is_held_by_fallback_is_told_for_its_epoch() {
+    fn lease_after_fallback_is_sent_with_its_epoch() {
         let mut listener = Listener::new();
         listener.are(&[("web", Holding::Fallback { since_unix_ms: 1000 })], &[]);
         assert_eq!(listener.hears(), ["INSTANCE \"web\" MASTER 100 -"]);
         listener.are(&[("web", HELD)], &[]);
-        assert_eq!(listener.hears(), ["INSTANCE \"web\" MASTER 100 5"], "it was never let go of");
+        assert_eq!(listener.hears(), ["INSTANCE \"web\" MASTER 100 5"], "it was never released");
         assert_eq!(listener.hears(), [""; 0]);
     }
 
     #[test]
-    fn groups_stop_with_the_rules_or_the_agent_and_not_with_the_worker() {
+    fn stop_is_sent_on_removal_but_not_worker_restart() {
         let mut listener = Listener::new();
         listener.vips = ["web".parse().unwrap()].into();
         listener.are(&[("db", HELD), ("web", HELD)], &[]);
-        assert_eq!(listener.hears(), ["INSTANCE \"web\" MASTER 100 5"], "of no other");
+        assert_eq!(listener.hears(), ["INSTANCE \"web\" MASTER 100 5"], "other groups are filtered out");
         listener.are(&[("db", HELD)], &[]);
         assert_eq!(listener.hears(), ["INSTANCE \"web\" STOP 100 5"]);
         listener.are(&[("web", HELD)], &[]);
@@ -274,7 +277,7 @@ mod tests {
         listener.states.end(false);
         assert_eq!(listener.hears(), [""; 0]);
         let mut successor = Listener { told: listener.told.clone(), ..Listener::new() };
-        assert_eq!(successor.hears(), [""; 0], "the guard has yet to speak to the next worker");
+        assert_eq!(successor.hears(), [""; 0], "the guard has not reported to the new worker yet");
         successor.are(&[("web", HELD)], &[]);
         assert_eq!(successor.hears(), [""; 0], "nothing has changed meanwhile");
         listener.states.end(true);
@@ -282,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_that_move_together_are_told_as_one_once_all_have_moved() {
+    fn sync_group_changes_once_all_members_have() {
         let sync = Some("gateway".parse().unwrap());
         let together =
             |group| VipGroup { vrrp: Some(VrrpInstance { sync: sync.clone(), ..VrrpInstance::new(51) }), ..vip(group, 1) };
@@ -297,13 +300,14 @@ mod tests {
         assert_eq!(listener.hears(), ["INSTANCE \"in\" MASTER 150 -"]);
         listener.are(&[("in", master(7)), ("out", master(8))], &[]);
         assert_eq!(listener.hears(), ["INSTANCE \"out\" MASTER 150 -", "GROUP \"gateway\" MASTER 0 -"]);
-        // The next worker has yet to read the rules, and another listener wants to hear of no group of these.
+        // A new worker has not loaded the configuration yet, and another listener filters these
+        // groups out.
         let mut successor = Listener { told: listener.told.clone(), ..Listener::new() };
         successor.are(&[("in", master(7)), ("out", master(8))], &[]);
         assert_eq!(successor.hears(), [""; 0]);
         let vips = ["web".parse().unwrap()].into();
         assert_eq!(Listener { states: listener.states.clone(), vips, ..Listener::new() }.hears(), [""; 0]);
-        // It is withdrawn: the guard lets go of one after the other.
+        // The node is withdrawn: the guard releases the groups one at a time.
         listener.are(&[("out", master(8))], &[]);
         assert_eq!(listener.hears(), ["INSTANCE \"in\" STOP 150 -"]);
         listener.are(&[], &[]);

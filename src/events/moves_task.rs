@@ -1,4 +1,5 @@
-//! Tells scripts and named pipes of this node what it is for each VIP group: each of them one change after the other, and nobody waits for any.
+//! Sends this node's VIP state changes to its `move_script` and `fifo` receivers. Each receiver
+//! gets changes in order, and none can delay another or a failover.
 
 use super::{
     io::fifo::Fifo,
@@ -24,47 +25,46 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// A pipe that nobody reads is looked at so often.
+/// Poll interval for a FIFO without a reader.
 const LOOK: Duration = Duration::from_secs(1);
-/// A script that fails is run again after this time, and after twice as long each further time,
+/// Initial delay before rerunning a failed script. It doubles after each failure.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
-/// at most after so long,
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
-/// and no more after this time.
+/// A script that still fails after this time is not retried.
 const GIVE_UP: Duration = Duration::from_secs(600);
-/// What is left to tell when the agent ends may take so long, as keepalived has it.
+/// Time allowed for final notifications when the agent stops, as in keepalived.
 const LAST_WORDS: Duration = Duration::from_millis(900);
-/// More than there is to say of as many groups as a cluster may have.
+/// Larger than the saved state of the maximum number of groups.
 const MAX_FILE_BYTES: u64 = 16 << 20;
 
-/// Who cannot be told, and why, for people.
+/// Failing scripts and FIFOs, with their errors.
 pub type Troubles = BTreeMap<String, String>;
 
-/// Where changes come from.
+/// The inputs of the task.
 pub struct MoveSources {
-    /// What this node's guard holds.
+    /// The groups that this node's guard holds.
     pub ownership: watch::Receiver<Ownership>,
-    /// What it cannot take.
+    /// The groups that it cannot take, with reasons.
     pub obstacles: watch::Receiver<Obstacles>,
-    /// The replicated state: it says which VIP groups move together.
+    /// The replicated state, which defines the sync groups.
     pub state: watch::Receiver<Arc<ClusterState>>,
     /// Whether the node is out of service.
     pub withdrawn: watch::Receiver<bool>,
-    /// Fires when the whole agent ends, or the node has left its cluster, before the worker's tasks are told to end.
+    /// Fires when the agent stops or the node leaves its cluster, before the worker's tasks are
+    /// cancelled.
     pub ending: CancellationToken,
 }
 
-/// How changes are told.
+/// Sends changes to scripts and FIFOs.
 pub struct MoveTeller {
-    /// Runs scripts.
     pub scripts: ScriptRunner,
-    /// Where it is noted what scripts were told, until the machine is switched off.
+    /// A runtime directory that records the last state sent to each script, until reboot.
     pub directory: PathBuf,
-    /// What a person should know.
+    /// Publishes delivery errors for `status`.
     pub troubles: watch::Sender<Troubles>,
 }
 
-/// Tells until `shutdown`, and a little longer what is left to say.
+/// Sends changes until `shutdown`, then briefly sends the final ones.
 pub async fn run(targets: Vec<MoveTarget>, sources: MoveSources, teller: MoveTeller, shutdown: CancellationToken) {
     if targets.is_empty() {
         return shutdown.cancelled().await;
@@ -72,14 +72,15 @@ pub async fn run(targets: Vec<MoveTarget>, sources: MoveSources, teller: MoveTel
     let (states, seen) = watch::channel(MoveStates::default());
     let ending = sources.ending.clone();
     let watching = async {
-        // Cancel-safe: nothing is told after it.
+        // Cancel-safe: nothing is sent afterwards.
         tokio::select! {
             () = shutdown.cancelled() => {}
             () = look(sources, &states) => {}
         }
         let for_good = ending.is_cancelled();
         states.send_modify(|states| states.end(for_good));
-        // The next worker tells the rest, and Raft waits for this one's tasks.
+        // On a worker restart, the next worker sends the rest. Do not delay it: Raft waits for this
+        // worker's tasks.
         if for_good {
             sleep(LAST_WORDS).await;
         }
@@ -91,32 +92,33 @@ pub async fn run(targets: Vec<MoveTarget>, sources: MoveSources, teller: MoveTel
             MoveReceiver::Fifo(path) => teller.by_fifo(path, vips, seen.clone()).await,
         }
     });
-    // A script that is under way ends by itself; whether it has done its work is asked again after a restart.
+    // A running script finishes by itself. Its outcome is unknown, so the state is resent after a
+    // restart.
     tokio::select! {
         () = watching => {}
         _ = join_all(telling) => {}
     }
 }
 
-/// Passes on what the guard says, from its first word on.
+/// Updates `states` from the guard's reports, starting with the first.
 async fn look(sources: MoveSources, states: &watch::Sender<MoveStates>) {
     let MoveSources { mut ownership, obstacles, mut state, mut withdrawn, .. } = sources;
     let mut has_spoken = false;
     loop {
-        // Watches keep what was not taken, so that all arms are cancel-safe.
+        // Watches keep unseen values, so all arms are cancel-safe.
         let changed = tokio::select! {
             changed = ownership.changed() => changed,
             changed = withdrawn.changed() => changed,
             changed = state.changed(), if has_spoken => changed,
         };
         if changed.is_err() {
-            // The guard is gone, and the worker ends.
+            // The guard is gone, so the worker is about to stop.
             return std::future::pending().await;
         }
         let is_withdrawn = *withdrawn.borrow();
         let mut held = ownership.borrow_and_update().clone();
         if is_withdrawn {
-            // The guard takes a moment to let go: until then this node has the VIPs.
+            // The guard takes a moment to release the VIPs. Report them as held until then.
             held.retain(|_, holding| holding.is_held());
         }
         has_spoken = true;
@@ -125,27 +127,27 @@ async fn look(sources: MoveSources, states: &watch::Sender<MoveStates>) {
     }
 }
 
-/// What a script has not taken.
+/// A change for which a script failed.
 struct Refused {
     what: GroupMove,
     since: Instant,
-    /// When the script is run for it again.
+    /// Time of the next attempt.
     next: Instant,
-    /// How long it waits for that.
+    /// The current backoff.
     pause: Duration,
 }
 
-/// What a script has not taken, of each group. Each has its own time, so that none keeps others waiting.
+/// A script's failed changes, per group. Each has its own backoff, so that none delays another.
 #[derive(Default)]
 struct Retries(BTreeMap<MoveSubject, Refused>);
 
 impl Retries {
-    /// What is to be told again first.
+    /// Returns the retry that is due first.
     fn first(&self) -> Option<&Refused> {
         self.0.values().min_by_key(|refused| refused.next)
     }
 
-    /// The script was told that, and has taken it or not.
+    /// Records the result of running the script for `change`.
     fn note(&mut self, what: &GroupMove, is_taken: bool, now: Instant) {
         let before = self.0.remove(&what.subject).filter(|refused| refused.what == *what);
         let (since, pause) = before.map_or((now, FIRST_PAUSE), |refused| (refused.since, (refused.pause * 2).min(LONGEST_PAUSE)));
@@ -154,8 +156,9 @@ impl Retries {
         }
     }
 
-    /// What the next worker is to know of what was told. Where the script has refused it, or is `under_way` with it, nobody knows what it has done: no
-    /// state is the same as what is noted then, so that the next worker tells what is true.
+    /// Returns the state to save for the next worker. The outcome of a failed or `in_flight` change
+    /// is unknown, so it is saved as a value that matches no real state, which makes the next
+    /// worker resend the current one.
     fn noted(&self, told: &Told, under_way: Option<&GroupMove>) -> Told {
         let mut noted = told.clone();
         let unsure = self.0.values().map(|refused| &refused.what).chain(under_way);
@@ -196,7 +199,7 @@ impl MoveTeller {
                             None => std::future::pending().await,
                         }
                     };
-                    // A watch keeps what was not looked at, so that both arms are cancel-safe.
+                    // A watch keeps unseen values, so both arms are cancel-safe.
                     tokio::select! {
                         changed = states.changed() => match changed {
                             Ok(()) => continue,
@@ -210,7 +213,7 @@ impl MoveTeller {
             let result = self.scripts.tell_move(script, &what, limit).await;
             refused.note(&what, result.is_ok(), Instant::now());
             if let Err(why) = &result {
-                self.say(&name, Some(format!("does not take `{what}`: {why}")));
+                self.say(&name, Some(format!("failed for `{what}`: {why}")));
             } else if refused.0.is_empty() {
                 self.say(&name, None);
             }
@@ -223,19 +226,19 @@ impl MoveTeller {
         let name = path.display().to_string();
         loop {
             let opened = Fifo::open(path);
-            self.say(&name, opened.as_ref().err().map(|error| format!("cannot be written to: {}", with_sources(error))));
+            self.say(&name, opened.as_ref().err().map(|error| format!("cannot be written: {}", with_sources(error))));
             let Ok(Some(fifo)) = opened else {
                 if states.borrow().is_last() {
                     return;
                 }
-                // Cancel-safe: both are but reasons to look again.
+                // Cancel-safe: both arms only trigger another attempt.
                 tokio::select! {
                     () = sleep(LOOK) => {}
                     _ = states.changed() => {}
                 }
                 continue;
             };
-            // Whoever begins to read is told how things are.
+            // A new reader gets the current state of every group.
             let mut told = Told::new();
             loop {
                 let (next, is_last) = {
@@ -262,7 +265,7 @@ impl MoveTeller {
         }
     }
 
-    /// What is wrong with a receiver, or that nothing is.
+    /// Sets or clears a receiver's error, and logs any change.
     fn say(&self, receiver: &str, trouble: Option<String>) {
         self.troubles.send_if_modified(|troubles| {
             let before = match &trouble {
@@ -273,8 +276,8 @@ impl MoveTeller {
                 return false;
             }
             match &trouble {
-                Some(why) => tracing::warn!(receiver, why, "cannot tell what this node is for a vip group"),
-                None => tracing::info!(receiver, "it is told again what this node is for each vip group"),
+                Some(why) => tracing::warn!(receiver, why, "cannot send a VIP state change"),
+                None => tracing::info!(receiver, "sending VIP state changes works again"),
             }
             true
         });
@@ -283,7 +286,7 @@ impl MoveTeller {
 
 fn load(file: &Path) -> Told {
     let read = durable::read(file, MAX_FILE_BYTES).unwrap_or_else(|error| {
-        tracing::warn!(error = %with_sources(&error), "it is not known what a script was told before this start");
+        tracing::warn!(error = %with_sources(&error), "cannot read the VIP states last sent to a script");
         None
     });
     let told: Vec<GroupMove> = read.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default();
@@ -292,9 +295,9 @@ fn load(file: &Path) -> Told {
 
 async fn save(file: &Path, told: Told) {
     let told: Vec<GroupMove> = told.into_values().collect();
-    let (path, text) = (file.to_owned(), serde_json::to_vec(&told).expect("texts and numbers"));
+    let (path, text) = (file.to_owned(), serde_json::to_vec(&told).expect("a move is always serialisable"));
     if let Ok(Err(error)) = spawn_blocking(move || durable::write(&path, &text)).await {
-        tracing::warn!(error = %with_sources(&error), "a script may be told the same again after a restart");
+        tracing::warn!(error = %with_sources(&error), "cannot save the VIP states sent to a script; it may get them again after a restart");
     }
 }
 
@@ -304,7 +307,7 @@ mod tests {
     use crate::model::Holding;
 
     #[test]
-    fn groups_that_a_script_refuses_take_turns_and_each_waits_ever_longer() {
+    fn failed_groups_back_off_independently() {
         let of = |vip: &str| GroupMove {
             subject: MoveSubject::Vip(vip.parse().unwrap()),
             state: MoveState::Backup,
@@ -318,7 +321,7 @@ mod tests {
         refused.note(&of("b"), false, begun + Duration::from_millis(1));
         let mut turns = Vec::new();
         for _ in 0..5 {
-            let Some(Refused { what, next, pause, .. }) = refused.first() else { panic!("it is forgotten") };
+            let Some(Refused { what, next, pause, .. }) = refused.first() else { panic!("no retry is pending") };
             let (what, next) = (what.clone(), *next);
             turns.push((what.args()[1].clone(), pause.as_secs()));
             refused.note(&what, false, next);
@@ -331,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn the_next_worker_tells_what_is_true_where_a_script_was_under_way() {
+    fn next_worker_resends_after_an_in_flight_script() {
         let vip: VipName = "web".parse().unwrap();
         let (state, epoch) = (MoveState::Master, Some(5));
         let subject = MoveSubject::Vip(vip.clone());

@@ -1,23 +1,23 @@
-//! What of a list of events is new to somebody who is given one again and again. Pure.
+//! Filters already seen events out of repeated, overlapping queries. Pure.
 
 use super::merge::is_same_sight;
 use crate::model::Event;
 use std::collections::BTreeMap;
 
-/// Most events that are remembered: more than happen while one may come late.
+/// Maximum events remembered: more than can occur while one is still arriving late.
 const MOST: usize = 20_000;
 
-/// The events that somebody knows.
+/// The events seen so far.
 #[derive(Debug, Default)]
 pub struct News {
-    /// By the order in which they came.
+    /// Keyed by arrival order.
     known: BTreeMap<u64, Event>,
     ids: BTreeMap<String, u64>,
     count: u64,
 }
 
 impl News {
-    /// Those that are not known, which are known from then on.
+    /// Returns the events not seen before, and remembers them.
     pub fn of(&mut self, events: &[Event]) -> Vec<Event> {
         let news: Vec<Event> = events.iter().filter(|event| !self.knows(event)).cloned().collect();
         for event in &news {
@@ -32,7 +32,7 @@ impl News {
         news
     }
 
-    /// What several nodes see is known once one of them has told it, whichever is first on the list then.
+    /// An occurrence that several nodes observe counts as seen once any of their events has been.
     fn knows(&self, event: &Event) -> bool {
         self.ids.contains_key(&event.id)
             || event.kind.is_witnessed() && self.known.values().rev().any(|known| is_same_sight(known, event))
@@ -49,11 +49,11 @@ mod tests {
     }
 
     #[test]
-    fn an_event_is_news_once_and_so_is_what_several_nodes_see() {
+    fn events_and_shared_observations_are_new_once() {
         let mut news = News::default();
         let (down, silent) = (event("1", 1000, EventKind::ServerDown), event("2", 3000, EventKind::NodeSilent));
         assert_eq!(news.of(&[down.clone(), silent.clone()]), [down.clone(), silent.clone()]);
-        // Another node's clock is behind, and its word comes later.
+        // Another node's clock is behind, and its event arrives later.
         let seen_before = event("3", 2000, EventKind::NodeSilent);
         assert_eq!(news.of(&[down, seen_before]), []);
         let again = event("4", 9000, EventKind::NodeSilent);
@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn its_memory_is_bounded() {
+    fn memory_is_bounded() {
         let mut news = News::default();
         for n in 0..3_u64 {
             let events: Vec<Event> = (0..10_000).map(|m| event(&format!("{n}/{m}"), n, EventKind::ServerDown)).collect();

@@ -1,58 +1,58 @@
 //! Decides which node sends to a receiver, and which events are new to it. Pure.
 //!
 //! Several nodes may have the same receiver in their agent.toml. One of them sends for as long as
-//! it is reachable, and the others follow its progress. When it is gone, the first of them by name
-//! continues. A receiver with `every_node` has another key on each node.
+//! it is reachable, and the others track its progress. If it fails, the first of them by name
+//! resumes from there. A receiver with `every_node` has a different key on each node.
 //!
-//! Earlier releases name a webhook by its URL, and do not recognise the digest that later ones send
-//! instead. Such a node believes that it is alone, so the upgraded nodes leave the sending to it.
+//! Earlier releases identify a webhook by its URL and do not recognise the digest that later ones
+//! send instead. Such a node always sends, so upgraded nodes leave the sending to it.
 
 use super::{merge::WITNESSED_WITHIN_MS, news::News};
 use crate::model::{Event, NodeName, notify::public_key};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How far a node has come with one receiver.
+/// A node's delivery progress for one receiver.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Progress {
-    /// Up to when events were handed over, by this node or another, in Unix milliseconds.
+    /// Events up to this time were delivered, by this node or another.
     pub done_unix_ms: u64,
-    /// This node is the one that hands them over.
+    /// True if this node is the sender.
     pub tells: bool,
 }
 
-/// The same for each receiver that a node has, by its key ([`crate::model::NotifyTarget::key`]).
+/// A node's progress for each of its receivers, by [`crate::model::NotifyTarget::key`].
 pub type HandedOver = BTreeMap<String, Progress>;
 
-/// What a node knows of one receiver.
+/// This node's state for one receiver.
 #[derive(Debug)]
 pub struct Notifier {
     me: NodeName,
     key: String,
-    /// Events until then, in Unix milliseconds, are no news.
+    /// Events up to this time are already delivered.
     begin_unix_ms: u64,
-    /// The other nodes that have this receiver, as they answered last.
+    /// The other nodes that have this receiver, as of their last response.
     others: BTreeMap<NodeName, Peer>,
     tells: bool,
     news: News,
 }
 
-/// The part of another node that has the same receiver.
+/// The role of another node that has the same receiver.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Peer {
     Standby,
     Sender,
-    /// It runs an earlier release, and sends whatever this node does.
+    /// It runs an earlier release, and sends regardless of this node.
     Unaware,
 }
 
 impl Notifier {
-    /// `begin_unix_ms`: up to when this node, or another, has handed over all before.
+    /// Creates the state. Events up to `begin_unix_ms` count as delivered.
     pub fn new(me: NodeName, key: String, begin_unix_ms: u64) -> Self {
         Self { me, key, begin_unix_ms, others: BTreeMap::new(), tells: false, news: News::default() }
     }
 
-    /// What to say to the other nodes. `done_unix_ms`: the latest event that this node has handed over.
+    /// Returns the progress to report to other nodes. `done_unix_ms` is this node's own.
     pub fn progress(&self, done_unix_ms: u64) -> Progress {
         Progress { done_unix_ms: done_unix_ms.max(self.begin_unix_ms), tells: self.tells }
     }
@@ -62,12 +62,14 @@ impl Notifier {
         self.tells
     }
 
-    /// From when on events have to be asked for: a silence that was handed over may have been seen by others a little later.
+    /// Returns the start time for event queries. It looks back one merge window, so that late
+    /// observations merge with an event that was already delivered.
     pub fn query_from_unix_ms(&self) -> u64 {
         self.begin_unix_ms.saturating_sub(WITNESSED_WITHIN_MS)
     }
 
-    /// The events to hand over now. `said`: how far the nodes that have answered have come; `live`: the nodes that are heard.
+    /// Returns the events to deliver now, given the progress `reported` by the nodes that responded
+    /// and the `live` nodes.
     pub fn due(&mut self, events: &[Event], said: &BTreeMap<NodeName, HandedOver>, live: &BTreeSet<NodeName>) -> Vec<Event> {
         let told_before = self.tells;
         let mut come = 0;
@@ -81,15 +83,15 @@ impl Notifier {
                 None => drop(self.others.remove(node)),
             }
         }
-        // One that is heard and has not answered this time is left its part.
+        // A reachable node that did not respond this time keeps its role.
         let mut rivals = self.others.iter().filter(|(node, _)| live.contains(*node));
         self.tells = !rivals.any(|(node, peer)| match peer {
             Peer::Unaware => true,
-            // Two nodes that could not reach each other may both have started.
+            // After a partition, both nodes may be senders. The first by name wins.
             Peer::Sender => !told_before || *node < self.me,
             Peer::Standby => !told_before && *node < self.me,
         });
-        // While this node tells, others only repeat what it says.
+        // While this node is the sender, the others only echo its progress.
         if !(told_before && self.tells) {
             self.begin_unix_ms = self.begin_unix_ms.max(come);
         }
@@ -110,7 +112,7 @@ mod tests {
         Event::new(unix_ms.to_string(), unix_ms, &name("r1"), EventKind::ServerDown, "http/r1", "is down")
     }
 
-    /// Nodes that have answered: with the receiver, up to when, and whether they tell.
+    /// Builds responses: for each node with the receiver, its progress and whether it sends.
     fn said(nodes: &[(&str, Option<(u64, bool)>)]) -> BTreeMap<NodeName, HandedOver> {
         let progress = |(done_unix_ms, tells): &(u64, bool)| Progress { done_unix_ms: *done_unix_ms, tells: *tells };
         let of = |at: &Option<(u64, bool)>| at.iter().map(|at| ("script page".to_owned(), progress(at))).collect();
@@ -126,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn the_only_node_with_a_receiver_hands_every_event_over_once_and_late_ones_too() {
+    fn sole_sender_delivers_each_event_once() {
         let (mut d2, all) = (notifier("d2"), live(&["d1", "d2"]));
         let others = said(&[("d1", None), ("d2", Some((10, false)))]);
         assert_eq!(d2.due(&[event(9), event(10), event(12)], &others, &all), [event(12)]);
@@ -134,12 +136,12 @@ mod tests {
     }
 
     #[test]
-    fn the_next_node_takes_over_where_a_dead_one_has_stopped_and_keeps_it_when_that_returns() {
+    fn standby_resumes_after_the_sender_fails() {
         let (mut d1, mut d2) = (notifier("d1"), notifier("d2"));
         let (both, alone) = (live(&["d1", "d2"]), live(&["d2"]));
         let all = [event(11), event(12)];
         assert_eq!(d2.due(&all, &said(&[("d1", Some((11, true)))]), &both), []);
-        // It has just died: it does not answer, and is still taken for alive.
+        // d1 has just died: it does not respond, but still counts as live.
         assert_eq!(d2.due(&all, &said(&[]), &both), []);
         assert_eq!(d2.due(&all, &said(&[]), &alone), [event(12)]);
         assert_eq!(d2.progress(12), Progress { done_unix_ms: 12, tells: true });
@@ -149,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_that_both_tell_the_first_by_name_goes_on() {
+    fn first_by_name_wins_between_two_senders() {
         let (mut d1, mut d2, both) = (notifier("d1"), notifier("d2"), live(&["d1", "d2"]));
         assert_eq!(d1.due(&[event(11)], &said(&[]), &live(&["d1"])), [event(11)]);
         assert_eq!(d2.due(&[event(11)], &said(&[]), &live(&["d2"])), [event(11)]);
@@ -168,14 +170,14 @@ mod tests {
     }
 
     #[test]
-    fn one_that_has_lost_its_receiver_has_no_part_any_more() {
+    fn node_without_the_receiver_loses_its_role() {
         let (mut d2, both) = (notifier("d2"), live(&["d1", "d2"]));
         assert_eq!(d2.due(&[event(12)], &said(&[("d1", Some((11, true)))]), &both), []);
         assert_eq!(d2.due(&[event(12)], &said(&[("d1", None)]), &both), [event(12)]);
     }
 
     #[test]
-    fn what_others_repeat_keeps_nobody_from_telling_what_comes_late() {
+    fn echoed_progress_does_not_skip_late_events() {
         let (mut d1, both) = (notifier("d1"), live(&["d1", "d2"]));
         assert_eq!(d1.due(&[event(12)], &said(&[("d2", Some((10, false)))]), &both), [event(12)]);
         assert_eq!(d1.due(&[event(11), event(12)], &said(&[("d2", Some((12, false)))]), &both), [event(11)]);

@@ -1,5 +1,6 @@
-//! What a node sees happen beside the Raft log: VIP groups that it takes and lets go, servers that it leaves out by itself, nodes that fall silent, changes by
-//! others that it puts back, its own election. Pure.
+//! Derives the events that a node observes outside the Raft log: its VIP takeovers and releases,
+//! its local rotation decisions, unreachable nodes, reverted drift and its election as leader.
+//! Pure.
 
 use crate::{
     clock::BootInstant,
@@ -11,31 +12,31 @@ use crate::{
 };
 use std::{collections::BTreeMap, time::Duration};
 
-/// What a director decides by itself is told once it has stood for so long: of each server that fails the directors know a little before the cluster has committed
-/// it.
+/// A director's local decision becomes an event only after this long. Directors see every server
+/// failure shortly before the cluster commits it, which would duplicate each `server-down`.
 const STANDS_FOR: Duration = Duration::from_secs(3);
-/// Servers that are told one by one: a cable may take thousands of them along.
+/// Maximum servers reported individually. One cable can affect thousands.
 const SERVERS_TOLD: usize = 50;
 
-/// What this node has seen so far.
+/// The state that events are derived from.
 pub struct Observer {
     me: NodeName,
-    /// Events of this life, for their identities.
+    /// Number of events since the worker started, for event IDs.
     count: u64,
     holding: Ownership,
-    /// The director that last said that it holds a group, this one not among them.
+    /// The other director that last claimed each group.
     holders: BTreeMap<VipName, NodeName>,
-    /// The other nodes that were heard in this life, and whether they are now.
+    /// The nodes that have been reachable since the worker started, and whether they are now.
     heard: BTreeMap<NodeName, bool>,
-    /// When the latest drift was that is known.
+    /// Time of the latest drift already handled.
     drifted: BootInstant,
     drifts: Repeats<()>,
-    /// Which servers this director has in its pools or leaves out by itself.
+    /// Servers that this director has put in or out of rotation on its own.
     decided: BTreeMap<Target, OwnDecision>,
     term: u64,
 }
 
-/// A decision of this director's own.
+/// A local rotation decision.
 #[derive(Clone, Copy)]
 struct OwnDecision {
     is_in: bool,
@@ -44,7 +45,6 @@ struct OwnDecision {
 }
 
 impl Observer {
-    /// Nothing has been seen yet.
     pub fn new(me: NodeName) -> Self {
         Self {
             me,
@@ -65,7 +65,8 @@ impl Observer {
         Event::new(id, unix_ms, &self.me, kind, subject, text)
     }
 
-    /// What this node's guard holds now. A group that it has held since before this worker was started keeps the event that tells so.
+    /// Reports takeovers and releases. A group held since before a worker restart gets the same
+    /// event ID again.
     pub fn holds(&mut self, now: &Ownership, view: &ClusterView, unix_ms: u64) -> Vec<Event> {
         let before = std::mem::replace(&mut self.holding, now.clone());
         let mut told = Vec::new();
@@ -77,16 +78,16 @@ impl Observer {
                     (format!("vip/{vip}/{epoch}/{since_unix_ms}"), *since_unix_ms, self.taken_from(vip, view))
                 }
                 Holding::Fallback { since_unix_ms } => {
-                    let how = "by fallback, since no majority of the voters answers".to_owned();
+                    let how = "in fallback mode (no quorum)".to_owned();
                     (format!("vip/{vip}/fallback/{since_unix_ms}"), *since_unix_ms, how)
                 }
-                // Its priority alone has changed.
+                // Only its priority changed.
                 Holding::Master { since_unix_ms, .. } if matches!(former, Some(Holding::Master { since_unix_ms: before, .. }) if before == since_unix_ms) =>
                 {
                     continue;
                 }
                 Holding::Master { since_unix_ms, priority, .. } => {
-                    let how = format!("by VRRP, as MASTER with priority {priority}");
+                    let how = format!("as VRRP MASTER with priority {priority}");
                     (format!("vip/{vip}/vrrp/{since_unix_ms}"), *since_unix_ms, how)
                 }
                 Holding::Backup { .. } | Holding::NotHeld if former.is_some() => {
@@ -96,13 +97,13 @@ impl Observer {
                 }
                 Holding::Backup { .. } | Holding::NotHeld => continue,
             };
-            let text = format!("{} has taken it{}{how}", self.me, if how.is_empty() { "" } else { " " });
+            let text = format!("{} took over{}{how}", self.me, if how.is_empty() { "" } else { " " });
             let taken = Event::new(id, since_unix_ms, &self.me, EventKind::VipTaken, vip.as_str(), &text);
             told.push(Event { epoch: holding.epoch(), ..taken });
         }
         let gone = before.into_iter().filter(|(vip, holding)| holding.is_held() && !now.contains_key(vip));
         for (vip, former) in gone {
-            let text = format!("{} has let go of it: it is no group of the rules any more", self.me);
+            let text = format!("{} released it (removed from the configuration)", self.me);
             told.push(Event { epoch: former.epoch(), ..self.event(unix_ms, EventKind::VipReleased, vip.as_str(), &text) });
         }
         told
@@ -111,15 +112,15 @@ impl Observer {
     fn taken_from(&self, vip: &VipName, view: &ClusterView) -> String {
         let Some(former) = self.holders.get(vip) else { return String::new() };
         let why = view.nodes.get(former).and_then(|node| why_not(node, vip));
-        format!("from {former}{}", why.map_or_else(String::new, |why| format!(", {why}")))
+        format!("from {former}{}", why.map_or_else(String::new, |why| format!(" ({why})")))
     }
 
     fn released(&self, vip: &VipName, view: &ClusterView) -> String {
         let own = view.nodes.get(&self.me).and_then(|node| why_not(node, vip));
-        format!("{} has let go of it{}", self.me, own.map_or_else(String::new, |why| format!(", {why}")))
+        format!("{} released it{}", self.me, own.map_or_else(String::new, |why| format!(" ({why})")))
     }
 
-    /// What gossip says of the others now.
+    /// Reports nodes that became unreachable or reachable.
     pub fn hears(&mut self, view: &ClusterView, state: &ClusterState, unix_ms: u64) -> Vec<Event> {
         let mut told = Vec::new();
         let me = self.me.clone();
@@ -127,18 +128,18 @@ impl Observer {
             let held = node.holding.iter().filter(|(_, holding)| node.live && holding.is_held());
             held.for_each(|(vip, _)| drop(self.holders.insert(vip.clone(), name.clone())));
             let before = match self.heard.get(name) {
-                // Those that were silent before this agent was started are no news.
+                // Ignore nodes that were already unreachable when this worker started.
                 None if !node.live => continue,
                 before => before.copied(),
             };
             self.heard.insert(name.clone(), node.live);
-            // A node that has left or was removed is silent, too.
+            // A node that left or was removed is unreachable too, but has its own event.
             if before.is_none_or(|before| before == node.live) || !state.nodes.contains_key(name) {
                 continue;
             }
             let (kind, text) = match node.live {
-                true => (EventKind::NodeHeard, "is heard again"),
-                false => (EventKind::NodeSilent, "is not heard any more"),
+                true => (EventKind::NodeHeard, "is reachable again"),
+                false => (EventKind::NodeSilent, "is unreachable"),
             };
             told.push(self.event(unix_ms, kind, name.as_str(), text));
         }
@@ -146,14 +147,14 @@ impl Observer {
         told
     }
 
-    /// The servers that this director leaves out by itself, or forwards to, and those that it treats as the cluster does again.
+    /// Reports servers that this director takes out of rotation or returns to it on its own.
     pub fn decides(&mut self, report: &ReconcileReport, now: BootInstant, unix_ms: u64) -> Vec<Event> {
         let former = std::mem::take(&mut self.decided);
         let mut changed: Vec<(&Target, bool)> = Vec::new();
         for (target, known) in
             former.iter().filter(|(target, known)| known.is_told && !report.own_decisions.contains_key(*target))
         {
-            // Where the cluster has come to the same, its verdict is told.
+            // If the cluster has reached the same decision, its verdict is the event.
             let is_in = report.decisions.find(target).map(|decision| decision.presence.weight().is_some());
             changed.extend(is_in.filter(|is_in| *is_in != known.is_in).map(|is_in| (target, is_in)));
         }
@@ -165,7 +166,7 @@ impl Observer {
             self.decided.insert(target.clone(), OwnDecision { is_told: known.is_told || is_due, ..known });
         }
         let kind = |is_in| if is_in { EventKind::ServerTakenIn } else { EventKind::ServerLeftOut };
-        let done = |is_in, whom: &str| if is_in { format!("forwards to {whom} again") } else { format!("leaves {whom} out") };
+        let done = |is_in, whom: &str| if is_in { format!("put {whom} back in rotation locally") } else { format!("took {whom} out of rotation locally") };
         let more = changed.split_off(changed.len().min(SERVERS_TOLD));
         let mut told = Vec::new();
         for (target, is_in) in changed {
@@ -181,45 +182,46 @@ impl Observer {
         told
     }
 
-    /// When [`Self::decides`] has something to tell though nothing changes until then.
+    /// Returns the time until [`Self::decides`] has an event, if nothing else changes.
     pub fn decides_in(&self, now: BootInstant) -> Option<Duration> {
         let untold = self.decided.values().filter(|known| !known.is_told);
         untold.map(|known| STANDS_FOR.saturating_sub(now.saturating_since(known.since))).min()
     }
 
-    /// What reconciling has put back.
+    /// Reports drift that the reconciler reverted.
     pub fn drifts(&mut self, drifted: &[Drift], now: BootInstant, unix_ms: u64) -> Vec<Event> {
         let news: Vec<&Drift> = drifted.iter().filter(|drift| drift.last > self.drifted).collect();
         self.drifted = news.iter().map(|drift| drift.last).max().unwrap_or(self.drifted);
         news.into_iter().filter_map(|drift| self.put_back(&drift.step, &drift.found, now, unix_ms)).collect()
     }
 
-    /// A change by somebody else that was put back: by which step, and what was there instead. The same again is told once a minute, with how often.
+    /// Reports that `step` reverted an outside change, which had left `found`. Repeats are reported
+    /// once a minute, with a count.
     pub fn put_back(&mut self, step: &str, found: &str, now: BootInstant, unix_ms: u64) -> Option<Event> {
         let times = self.drifts.due(&(), &format!("{step} {found}"), now)?;
-        let often = if times > 1 { format!(", {times} times") } else { String::new() };
-        let text = format!("somebody else had changed its kernel (found {found}), put back{often}: {step}");
+        let often = if times > 1 { format!(" {times} times") } else { String::new() };
+        let text = format!("reverted another program's change to the kernel{often} (found {found}): {step}");
         let me = self.me.clone();
         Some(self.event(unix_ms, EventKind::DriftPutBack, me.as_str(), &text))
     }
 
-    /// Whether this node leads the cluster's log, with a majority behind it, in this term.
+    /// Reports this node's election. `term` is set while it is the leader and has quorum.
     pub fn leads(&mut self, term: Option<u64>, unix_ms: u64) -> Option<Event> {
         let term = term.filter(|term| *term > self.term)?;
         self.term = term;
-        let text = format!("leads the cluster's log, in term {term}");
+        let text = format!("became Raft leader in term {term}");
         let id = format!("leader/{term}");
         Some(Event::new(id, unix_ms, &self.me, EventKind::LeaderElected, self.me.as_str(), &text))
     }
 }
 
-/// Why a director does not hold a group, as far as is known.
+/// Returns the reason why a director does not hold a group, if known.
 fn why_not(node: &NodeView, vip: &VipName) -> Option<String> {
     if !node.live {
-        return Some("which is not heard".to_owned());
+        return Some("unreachable".to_owned());
     }
-    let says = node.obstacles.get(vip).map(|why| format!("which says: {why}"));
-    says.or_else(|| node.less_fit.get(vip).map(|less| format!("which is less fit to hold it: {}", less.why)))
+    let says = node.obstacles.get(vip).map(|why| why.to_string());
+    says.or_else(|| node.less_fit.get(vip).map(|less| format!("degraded: {}", less.why)))
 }
 
 #[cfg(test)]

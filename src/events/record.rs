@@ -1,13 +1,14 @@
-//! One node's record of events: two halves of bounded size, of which the older one goes when the newer one is full. Pure.
+//! One node's event record: two bounded halves. When the newer half is full, the older is
+//! discarded. Pure.
 
 use super::EventQuery;
 use crate::model::Event;
 use std::collections::BTreeSet;
 
-/// Most bytes of a half, as lines of JSON: some thousand events.
+/// Maximum size of one half as JSON lines: a few thousand events.
 pub const HALF_BYTES: usize = 512 << 10;
 
-/// Events in the order in which they became known, each once.
+/// Events in arrival order, without duplicates.
 #[derive(Debug, Default)]
 pub struct Record {
     older: Vec<Event>,
@@ -16,25 +17,25 @@ pub struct Record {
     ids: BTreeSet<String>,
 }
 
-/// What is to be done with the files that hold a record.
+/// The file operation that persists an added event.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Write {
-    /// The line goes to the end of the newer half.
+    /// Append the line to the newer half.
     Append(String),
-    /// The newer half becomes the older one, and the line is the first of a new one.
+    /// Rename the newer half to the older one, and start a new file with the line.
     Turn(String),
 }
 
 impl Record {
-    /// A record as its halves were read.
+    /// Creates a record from the halves read from disk.
     pub fn of(older: Vec<Event>, newer: Vec<Event>) -> Self {
         let newer_bytes = newer.iter().map(|event| line(event).len()).sum();
         let ids = older.iter().chain(&newer).map(|event| event.id.clone()).collect();
         Self { older, newer, newer_bytes, ids }
     }
 
-    /// Takes an event in, and says what to write. `None`: it is known, or from before the oldest of a record that has forgotten some. The log's last
-    /// entries are applied again at each start.
+    /// Adds an event and returns the write to perform. Returns `None` for a duplicate or an event
+    /// that was already discarded: each start replays the latest log entries.
     pub fn add(&mut self, event: Event) -> Option<Write> {
         let is_forgotten = self.older.first().is_some_and(|oldest| event.unix_ms < oldest.unix_ms);
         if is_forgotten || !self.ids.insert(event.id.clone()) {
@@ -53,7 +54,7 @@ impl Record {
         Some(if turns { Write::Turn(line) } else { Write::Append(line) })
     }
 
-    /// The events that are asked for, in the order of time.
+    /// Returns the matching events in time order.
     pub fn since(&self, query: EventQuery) -> Vec<Event> {
         let meant = self.older.iter().chain(&self.newer).filter(|event| event.unix_ms >= query.since_unix_ms);
         let mut meant: Vec<&Event> = meant.collect();
@@ -64,7 +65,7 @@ impl Record {
 }
 
 fn line(event: &Event) -> String {
-    let mut line = serde_json::to_string(event).expect("an event is texts and numbers");
+    let mut line = serde_json::to_string(event).expect("an event is always serialisable");
     line.push('\n');
     line
 }
@@ -82,7 +83,7 @@ mod tests {
     const ALL: EventQuery = EventQuery { since_unix_ms: 0, most: u32::MAX };
 
     #[test]
-    fn an_event_is_taken_once_and_told_in_the_order_of_time() {
+    fn events_are_deduplicated_and_sorted() {
         let mut record = Record::default();
         for n in [3, 1, 2] {
             assert!(matches!(record.add(event(n)), Some(Write::Append(line)) if line.ends_with("}\n")));
@@ -94,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn its_size_is_bounded_and_what_it_has_forgotten_does_not_come_back() {
+    fn size_is_bounded_and_discarded_events_stay_out() {
         let mut record = Record::default();
         let turns: Vec<u64> = (1..20_000).filter(|n| matches!(record.add(event(*n)), Some(Write::Turn(_)))).collect();
         assert!(turns.len() > 2, "{turns:?}");
@@ -107,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_that_was_read_goes_on_as_it_was() {
+    fn loaded_record_rejects_known_events() {
         let mut record = Record::of(vec![event(5)], vec![event(6)]);
         assert_eq!((record.add(event(6)), record.add(event(4))), (None, None));
         assert!(record.add(event(7)).is_some());

@@ -1,4 +1,4 @@
-//! Writes down what happens, as this node sees it.
+//! Records the events that this node observes.
 
 use super::{EventLog, observer::Observer};
 use crate::{
@@ -20,35 +20,31 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// Where events come from.
+/// The inputs of the task.
 pub struct EventSources {
-    /// This node.
     pub me: NodeName,
-    /// Its number.
     pub id: NodeId,
-    /// What entries of the Raft log change.
+    /// Events from applied Raft log entries.
     pub log: broadcast::Receiver<Arc<Vec<Event>>>,
-    /// The replicated state.
     pub state: watch::Receiver<Arc<ClusterState>>,
-    /// Who leads.
     pub raft: watch::Receiver<RaftView>,
-    /// Who is heard, and what they say.
+    /// The gossip view.
     pub view: watch::Receiver<Arc<ClusterView>>,
-    /// What this node's guard holds.
+    /// The groups that this node's guard holds.
     pub ownership: watch::Receiver<Ownership>,
-    /// Which changes of its addresses by others it puts back.
+    /// Outside changes to VIP addresses that the guard reverted.
     pub drifts: broadcast::Receiver<AddressDrift>,
-    /// What reconciling came to.
+    /// The reconciler's latest report.
     pub report: watch::Receiver<ReconcileReport>,
 }
 
-/// Writes until `shutdown`, or until a task that says something is gone.
+/// Records events until `shutdown`.
 pub async fn run(sources: EventSources, record: EventLog, shutdown: CancellationToken) {
     let EventSources { me, id, mut log, state, mut raft, mut view, mut ownership, mut drifts, mut report } = sources;
     let (mut observer, mut put_back) = (Observer::new(me), None::<AddressDrift>);
     loop {
         let (now, unix_ms) = (BootClock.now(), unix_ms(BootClock.unix_now()));
-        // In this order: who takes a group knows by then who had it.
+        // Gossip first, so that a takeover can name the previous director.
         let heard = view.borrow_and_update().clone();
         let mut events = observer.hears(&heard, &state.borrow(), unix_ms);
         events.extend(observer.holds(&ownership.borrow_and_update(), &heard, unix_ms));
@@ -62,7 +58,7 @@ pub async fn run(sources: EventSources, record: EventLog, shutdown: Cancellation
         events.extend(observer.leads(leads, unix_ms));
         events.into_iter().for_each(|event| record.add(event));
         let due = observer.decides_in(now);
-        // Watches and channels keep what was not taken, so that all arms are cancel-safe.
+        // Watches and channels keep unseen values, so all arms are cancel-safe.
         let goes_on = tokio::select! {
             () = shutdown.cancelled() => return,
             events = log.recv() => match events {
@@ -71,7 +67,7 @@ pub async fn run(sources: EventSources, record: EventLog, shutdown: Cancellation
                     true
                 }
                 Err(RecvError::Lagged(missed)) => {
-                    tracing::warn!(missed, "changes of the raft log come too fast to be written down");
+                    tracing::warn!(missed, "dropped events: the Raft log is changing too fast");
                     true
                 }
                 Err(RecvError::Closed) => false,
@@ -91,7 +87,7 @@ pub async fn run(sources: EventSources, record: EventLog, shutdown: Cancellation
             () = sleep(due.unwrap_or_default()), if due.is_some() => true,
         };
         if !goes_on {
-            // Whoever is gone is told to stop, or is a fault of its own.
+            // A sender is gone: either shutdown has begun, or that task reports its own failure.
             return shutdown.cancelled().await;
         }
     }

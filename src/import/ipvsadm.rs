@@ -105,7 +105,8 @@ struct Reader<'f> {
     lacks_service: bool,
     /// Set if a rule appears without the program name, as in a saved table.
     has_bare_rules: bool,
-    /// A rule may run later than it is written, as in a function, so a removal may come before it.
+    /// Set if a rule may run later than its position suggests, as in a function. Removals cannot
+    /// then be applied in text order.
     has_unordered_rules: bool,
 }
 
@@ -118,7 +119,7 @@ impl Reader<'_> {
                 if self.rule_count > 2 * (MAX_SERVICES + MAX_SERVERS) {
                     self.refuse(
                         *line,
-                        &format!("there are too many rules: {MAX_SERVICES} services and {MAX_SERVERS} servers at most"),
+                        &format!("too many rules: the limit is {MAX_SERVICES} services and {MAX_SERVERS} servers"),
                     );
                     return ControlFlow::Break(());
                 }
@@ -136,14 +137,14 @@ impl Reader<'_> {
                 table::remove(&mut self.read.table, removal)
             }
             (Ok(Line::Remove(_)), _) => {
-                self.pass_over(*line, "a removal whose effect only a run would tell: what the script adds counts")
+                self.pass_over(*line, "a removal whose effect depends on running the script; only its additions are used")
             }
             (Ok(Line::Other(what)), _) => {
                 self.marked.extend(program::marked(words));
                 self.read.interfaces.extend(program::placed(words));
                 self.pass_over(*line, &what);
             }
-            // The last one counts, as for ipvsadm.
+            // As in ipvsadm, the last setting wins.
             (Ok(Line::Timeouts(timeouts)), _) => {
                 let set = TIMEOUTS.into_iter().zip(timeouts).filter(|(_, seconds)| *seconds != 0);
                 self.read.settings.all.extend(set.map(|(name, seconds)| (name.to_owned(), seconds.to_string())));
@@ -170,7 +171,8 @@ impl Reader<'_> {
         }
     }
 
-    /// Other arms may repeat the rules. If only such arms have rules, those of the first one count.
+    /// Other `case` arms may repeat the rules. If only such arms have rules, the first arm's are
+    /// used.
     fn merge_arms(&mut self) {
         let in_arms = std::mem::take(&mut self.in_arms);
         let chosen = in_arms.first().filter(|_| self.read.table.is_empty()).map(|(_, label, _)| label.clone());
@@ -187,10 +189,10 @@ impl Reader<'_> {
 
     fn finish(mut self, transcript: &Transcript) -> Read {
         let Read { table, settings, .. } = &self.read;
-        // Packets are marked for other purposes, too.
+        // Scripts also mark packets for other purposes.
         let has_service =
             |(mark, address): &(u32, IpAddr)| table.contains_key(&ServiceKey::Mark { mark: *mark, family: Family::of(address) });
-        // ipvsadm saves no settings, so a file that has some was written by a person.
+        // ipvsadm does not save settings, so a file that has any was written by hand.
         let is_live = self.has_bare_rules && *settings == IpvsSettings::default();
         self.read.marked = self.marked.into_iter().filter(has_service).map(|(_, address)| address).collect();
         self.read.warnings.extend(is_live.then_some(LIVE_TABLE));

@@ -1,4 +1,4 @@
-//! The pages of section 8, made of the command line's definition and its help texts.
+//! Generates the section 8 pages from the command line's definition and help texts.
 
 use super::help::{Help, Part};
 use super::page::{Page, Stamp, fitting, prose, reference};
@@ -8,7 +8,7 @@ use clap::{Arg, ArgAction, Command};
 use clap_mangen::Man;
 use roff::{Inline, bold, italic, roman};
 
-/// All pages of section 8 with their file names. `root` is built.
+/// Returns all section 8 pages with their file names. `root` must be built.
 pub fn pages(root: &Command, stamp: &Stamp) -> Result<Vec<(String, String)>> {
     let names: Vec<String> = visible(root).map(|command| command.get_name().to_owned()).collect();
     let mut pages = vec![("lvs-agent.8".to_owned(), overview(root, stamp)?)];
@@ -41,7 +41,7 @@ fn overview(root: &Command, stamp: &Stamp) -> Result<String> {
     ];
     page.section("SYNOPSIS").lines(lines);
     page.section("DESCRIPTION");
-    let about = root.get_long_about().or(root.get_about()).context("the command line says nothing about itself")?.to_string();
+    let about = root.get_long_about().or(root.get_about()).context("the root command has no description")?.to_string();
     for paragraph in about.split("\n\n") {
         page.paragraph(prose(&paragraph.replace('\n', " ")));
     }
@@ -72,7 +72,7 @@ fn overview(root: &Command, stamp: &Stamp) -> Result<String> {
     Ok(page.finish())
 }
 
-/// The page of one command, or of a group of commands with each of them.
+/// Generates the page of a command, including its subcommands.
 fn one(command: &Command, title: &str, stamp: &Stamp, names: &[String]) -> Result<String> {
     let help = help_of(command)?;
     let mut page = Page::new(title, 8, stamp);
@@ -107,13 +107,13 @@ fn one(command: &Command, title: &str, stamp: &Stamp, names: &[String]) -> Resul
     Ok(page.finish())
 }
 
-/// One command in the page of its group.
+/// Adds one subcommand to its parent's page.
 fn part(page: &mut Page, command: &Command) -> Result<()> {
     let help = help_of(command)?;
     page.subsection(command.get_bin_name().unwrap_or(command.get_name()));
     page.paragraph(synopsis(command));
     describe(page, &help)?;
-    // Those of all commands stand at the end of the page.
+    // Global options are listed once, at the end of the page.
     let common = |argument: &Arg| argument.is_global_set() || is_automatic(argument);
     page.add(options(command, common)?.trim_start_matches(".SH OPTIONS\n"));
     if !help.exit_codes.is_empty() {
@@ -129,7 +129,7 @@ fn part(page: &mut Page, command: &Command) -> Result<()> {
 }
 
 fn name(page: &mut Page, command: &Command) -> Result<()> {
-    let about = command.get_about().map(ToString::to_string).context("a command says nothing about itself")?;
+    let about = command.get_about().map(ToString::to_string).context("a command has no description")?;
     let mut letters = about.chars();
     let lower: String = letters.next().into_iter().flat_map(char::to_lowercase).chain(letters).collect();
     let mut roff = Vec::new();
@@ -138,7 +138,7 @@ fn name(page: &mut Page, command: &Command) -> Result<()> {
     Ok(())
 }
 
-/// The options as clap_mangen writes them, without those to leave out.
+/// Renders the options with clap_mangen, except those that `skip` matches.
 fn options(command: &Command, leave_out: impl Fn(&Arg) -> bool) -> Result<String> {
     let hide = |argument: Arg| if leave_out(&argument) { argument.hide(true) } else { argument };
     let mut roff = Vec::new();
@@ -152,7 +152,7 @@ fn is_automatic(argument: &Arg) -> bool {
     matches!(argument.get_action(), Help | HelpLong | HelpShort | Version)
 }
 
-/// How a command is written, with its own options.
+/// Renders a command's synopsis, with its own options.
 fn synopsis(command: &Command) -> Vec<Inline> {
     let mut line = vec![bold(command.get_bin_name().unwrap_or(command.get_name()))];
     let own = |argument: &&Arg| !argument.is_hide_set() && !argument.is_global_set() && !is_automatic(argument);
@@ -168,7 +168,7 @@ fn synopsis(command: &Command) -> Vec<Inline> {
         }
         if let Some(range) = values {
             let optional = range.min_values() == 0 && !argument.is_positional();
-            // A space at which no line is broken.
+            // A non-breaking space.
             let before = if argument.is_positional() { "" } else { "\u{a0}" };
             line.push(roman(format!("{before}{}", if optional { "[" } else { "" })));
             line.push(italic(
@@ -209,7 +209,7 @@ fn columns(page: &mut Page, title: &str, rows: &[(String, String)], tag: fn(Stri
     }
 }
 
-/// The environment of all commands, from their options.
+/// Lists the environment variables of all commands' options.
 fn environment(page: &mut Page, root: &Command) {
     let mut seen: Vec<String> = Vec::new();
     let mut tell = |page: &mut Page, argument: &Arg, place: Option<&str>| {
@@ -218,12 +218,12 @@ fn environment(page: &mut Page, root: &Command) {
         if argument.is_hide_set() || argument.is_hide_env_set() || seen.contains(&variable) {
             return;
         }
-        let mut said = vec![roman("Stands for "), bold(format!("--{long}"))];
+        let mut said = vec![roman("Used for "), bold(format!("--{long}"))];
         if let Some(place) = place {
             said.push(roman(" of "));
             said.extend(reference(place, 8));
         }
-        said.push(roman(" where that is not given."));
+        said.push(roman(" if that is not given."));
         page.tagged(vec![bold(variable.clone())], vec![said]);
         seen.push(variable);
     };
@@ -237,8 +237,8 @@ fn environment(page: &mut Page, root: &Command) {
             tell(page, argument, Some(&place));
         }
     }
-    // What src/cli/terminal.rs looks at.
-    page.tagged(vec![bold("NO_COLOR")], vec![prose("If it is set to something, no colours are written.")]);
+    // Read directly by the terminal code, so clap does not know it.
+    page.tagged(vec![bold("NO_COLOR")], vec![prose("If set and not empty, disables colours.")]);
 }
 
 fn text_of(command: &Command) -> String {

@@ -1,4 +1,5 @@
-//! The pages of section 5, made of docs/configuration.md and docs/cluster-file.md: a table becomes a tagged list of its keys.
+//! Generates the section 5 pages from the reference documents. Each table of keys becomes a tagged
+//! list.
 
 use super::markdown::{self, Block, Kind, Placed, Span};
 use super::page::{Page, Stamp, fitting};
@@ -7,21 +8,21 @@ use anyhow::{Context, Result, bail, ensure};
 use roff::{Inline, bold, italic, roman};
 use std::path::Path;
 
-/// Where the package puts documents.
+/// The package's documentation directory.
 const DOCUMENTS: &str = "/usr/share/doc/lvs-agent";
 const COLUMNS: [&str; 3] = ["key", "default", "what"];
 
-/// A page of section 5.
+/// The definition of a section 5 page.
 struct Format {
     name: &'static str,
     about: &'static str,
-    /// The document that it is made of.
+    /// The source document.
     source: &'static str,
-    /// The heading in the document, below which it is described.
+    /// The heading of the document's section to use.
     heading: &'static str,
-    /// Which file it is, if it has one place.
+    /// The file's standard path, if it has one.
     file: Option<&'static str>,
-    /// A file of the tree to show, where the document shows none.
+    /// An example file to include, if the document has none.
     example: Option<&'static str>,
 }
 
@@ -36,7 +37,7 @@ const FORMATS: [Format; 2] = [
     },
     Format {
         name: "cluster.toml",
-        about: "what an lvs-agent cluster serves: VIPs, services, servers, checks",
+        about: "the VIPs, services, servers and health checks of an lvs-agent cluster",
         source: "docs/cluster-file.md",
         heading: "The cluster file",
         file: None,
@@ -44,7 +45,8 @@ const FORMATS: [Format; 2] = [
     },
 ];
 
-/// All pages of section 5 with their file names. `tree` is the project's root, `commands` are those that have pages.
+/// Returns all section 5 pages with their file names. `tree` is the workspace root; `commands` are
+/// those that have pages.
 pub fn pages(tree: &Path, stamp: &Stamp, commands: &[String]) -> Result<Vec<(String, String)>> {
     let of = |format: &Format| page(tree, &read(tree, format.source)?, format, stamp, commands);
     FORMATS.iter().map(|format| Ok((format!("{}.5", format.name), of(format)?))).collect()
@@ -85,7 +87,7 @@ fn page(tree: &Path, text: &str, format: &Format, stamp: &Stamp, commands: &[Str
     Ok(page.finish())
 }
 
-/// What stands below a heading of the second level.
+/// Returns the blocks under a second-level heading.
 fn section<'a>(
     source: &str,
     blocks: &'a [Placed<Block>],
@@ -96,7 +98,7 @@ fn section<'a>(
     Ok(blocks[at + 1..].iter().take_while(|block| !matches!(block.what, Block::Heading(1 | 2, _))))
 }
 
-/// Where in the page we are.
+/// The current section of the page.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Part {
     Description,
@@ -106,12 +108,12 @@ enum Part {
 }
 
 struct Writer<'a> {
-    /// The document.
+    /// The source document's path.
     source: &'static str,
     tree: &'a Path,
     page: &'a mut Page,
     part: Part,
-    /// The line of a TOML table's name, whose keys come next.
+    /// The line that named a TOML table whose keys must come next.
     table_due: Option<usize>,
     tables: usize,
 }
@@ -166,7 +168,8 @@ impl Writer<'_> {
         }
     }
 
-    /// A paragraph that begins with **`[[name]]`** is the head of that TOML table; any other after the keys is a note.
+    /// A paragraph that starts with **`[[name]]`** introduces that TOML table. Any other paragraph
+    /// after the keys is a note.
     fn paragraph(&mut self, spans: &[Span], line: usize) -> Result<()> {
         let source = self.source;
         let (head, rest) = match spans {
@@ -226,7 +229,7 @@ impl Writer<'_> {
         Ok(inlines)
     }
 
-    /// A link as text: documents by where the package puts them, other places by their addresses.
+    /// Renders a link as text: a document by its installed path, anything else by its URL.
     fn link(&self, text: &str, to: &str) -> Result<Vec<Inline>> {
         if to.contains("://") {
             return Ok(vec![roman(format!("{text} <{to}>"))]);
@@ -235,8 +238,8 @@ impl Writer<'_> {
         if file.is_empty() {
             return Ok(vec![roman(text)]);
         }
-        // Documents of docs/ lie in the package's folder, others below it as below the project's root; a folder is
-        // named instead of its README.md.
+        // The package installs docs/ in its documentation directory, and other paths below that. A
+        // README.md is named by its directory.
         let (place, packaged) = match file.strip_prefix("../") {
             Some(outside) => {
                 let packaged = outside.strip_suffix("/README.md").map_or(outside.to_owned(), |folder| format!("{folder}/"));
@@ -244,9 +247,10 @@ impl Writer<'_> {
             }
             None => (format!("docs/{file}"), format!("{DOCUMENTS}/{file}")),
         };
-        ensure!(file.ends_with(".md"), "the link to {to} is to no document");
+        ensure!(file.ends_with(".md"), "the link to {to} does not point to a document");
         let document = read(self.tree, &place)?;
-        // `[security.md](security.md)` and `[examples](../examples/README.md)` say no more than the file's place does.
+        // The text of `[security.md](security.md)` or `[examples](../examples/README.md)` only
+        // repeats the path.
         let named = file.rsplit('/').take(2).any(|part| part == text);
         let mut inlines = if named { vec![] } else { vec![roman(format!("{text} ("))] };
         inlines.push(italic(packaged));
@@ -263,7 +267,7 @@ impl Writer<'_> {
     }
 }
 
-/// The default as a sentence, for each key by its own where the cell has one for each.
+/// Renders the default as a sentence, per key if the cell lists one for each.
 fn default_of(key: &[Span], default: &[Span]) -> Vec<Span> {
     let plain = |text: &str| Span { text: text.to_owned(), kind: Kind::Plain };
     let required = |spans: &[Span]| matches!(spans.first(), Some(span) if span.text.starts_with("required"));
@@ -285,12 +289,12 @@ fn default_of(key: &[Span], default: &[Span]) -> Vec<Span> {
     spans
 }
 
-/// The things that a cell lists, between commas outside of code.
+/// Splits a cell at commas outside code.
 fn listed(cell: &[Span]) -> Vec<Vec<Span>> {
     let mut things = vec![Vec::new()];
     for span in cell {
         if span.kind != Kind::Plain {
-            things.last_mut().expect("begun with one").push(span.clone());
+            things.last_mut().expect("starts with one item").push(span.clone());
             continue;
         }
         for (at, piece) in span.text.split(", ").enumerate() {
@@ -298,14 +302,14 @@ fn listed(cell: &[Span]) -> Vec<Vec<Span>> {
                 things.push(Vec::new());
             }
             if !piece.is_empty() {
-                things.last_mut().expect("begun with one").push(Span { text: piece.to_owned(), kind: Kind::Plain });
+                things.last_mut().expect("starts with one item").push(Span { text: piece.to_owned(), kind: Kind::Plain });
             }
         }
     }
     things
 }
 
-/// Spans with a capital at their begin and a full stop at their end.
+/// Capitalises the spans and ends them with a full stop.
 fn sentence(spans: &[Span]) -> Vec<Span> {
     let mut spans = spans.to_vec();
     if let Some(first) = spans.first_mut().filter(|first| matches!(first.kind, Kind::Plain | Kind::Strong)) {

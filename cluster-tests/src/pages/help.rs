@@ -1,35 +1,33 @@
-//! The parts of a help text of the command line: paragraphs, examples, exit codes, files.
+//! Parses a help text into paragraphs, examples, exit codes and files.
 
 use anyhow::{Context, Result, bail};
 
 /// A part of a help text.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Part {
-    /// Sentences.
     Paragraph(String),
-    /// Lines that stay as they are.
+    /// Verbatim lines.
     Code(Vec<String>),
-    /// Indented lines below a line with a title.
+    /// A title and its indented lines.
     Titled(String, Vec<String>),
 }
 
-/// A help text by where its parts go in a page.
+/// A help text, split by man page section.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Help {
-    /// What it says, and code that belongs to it.
+    /// Prose, with any code that belongs to it.
     pub description: Vec<Part>,
-    /// Names and what is said of them: exit codes.
+    /// Each code and its meaning.
     pub exit_codes: Vec<(String, String)>,
-    /// Files.
     pub files: Vec<(String, String)>,
-    /// Commands in the order of a first use.
+    /// The commands to run first, in order.
     pub first_steps: Vec<(String, String)>,
-    /// Lines of a shell.
+    /// Shell command lines.
     pub examples: Vec<String>,
 }
 
 impl Help {
-    /// Reads a help text; what cannot be told apart is an error.
+    /// Parses a help text. Fails on a block of unknown shape.
     pub fn read(text: &str) -> Result<Self> {
         let mut help = Self::default();
         for part in parts(text)? {
@@ -52,7 +50,7 @@ impl Help {
     }
 }
 
-/// The parts, between empty lines.
+/// Splits the text at blank lines.
 fn parts(text: &str) -> Result<Vec<Part>> {
     let mut parts = Vec::new();
     for block in text.split("\n\n").filter(|block| !block.trim().is_empty()) {
@@ -70,7 +68,7 @@ fn parts(text: &str) -> Result<Vec<Part>> {
     Ok(parts)
 }
 
-/// Lines of two columns, with two spaces or more between.
+/// Splits lines into two columns at the first double space.
 fn columns(lines: &[String]) -> Result<Vec<(String, String)>> {
     let split = |line: &String| {
         let (left, right) = line.split_once("  ").with_context(|| format!("no two columns in the help text's line `{line}`"))?;
@@ -79,14 +77,14 @@ fn columns(lines: &[String]) -> Result<Vec<(String, String)>> {
     lines.iter().map(split).collect()
 }
 
-/// Exit codes in one sentence: `0 left; 1 not left, as you answered; 2 …`.
+/// Parses exit codes written as one sentence: `0 left; 1 not left; 2 …`.
 fn in_a_row(text: &str) -> Result<Vec<(String, String)>> {
     let mut codes: Vec<(String, String)> = Vec::new();
     for piece in text.trim_end_matches('.').split("; ") {
         match piece.split_once(' ').filter(|(code, _)| code.parse::<u8>().is_ok()) {
             Some((code, what)) => codes.push((code.to_owned(), what.to_owned())),
             None => {
-                let (_, what) = codes.last_mut().with_context(|| format!("no exit code at the begin of `{piece}`"))?;
+                let (_, what) = codes.last_mut().with_context(|| format!("`{piece}` does not start with an exit code"))?;
                 what.push_str("; ");
                 what.push_str(piece);
             }
@@ -104,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_help_text_comes_apart() {
+    fn help_text_is_split_into_parts() {
         let text = "Says this.\nAnd that.\n\n  [api]\n  listen = 1\n\nExit codes:\n  0   done\n  10  there are  two\n\nFiles:\n  /a  this\n\nMinimal:\n  x\n    y\n\nExamples:\n  one\n  two  # 2";
         let words = |words: &[&str]| words.iter().map(|&word| word.to_owned()).collect::<Vec<_>>();
         let wanted = Help {
@@ -122,14 +120,14 @@ mod tests {
     }
 
     #[test]
-    fn exit_codes_may_stand_in_a_row() {
+    fn exit_codes_may_be_one_sentence() {
         let help = Help::read("Exit codes: 0 left; 1 not left: ask; or see; 5 refused, nothing\nwas changed.").unwrap();
         let wanted = pairs(&[("0", "left"), ("1", "not left: ask; or see"), ("5", "refused, nothing was changed")]);
         assert_eq!(help, Help { exit_codes: wanted, ..Help::default() });
     }
 
     #[test]
-    fn what_cannot_be_told_apart_is_an_error() {
+    fn unknown_block_shape_is_an_error() {
         assert!(Help::read("one\n  two").unwrap_err().to_string().contains("neither a paragraph"));
         assert!(Help::read("Files:\n  /a this").unwrap_err().to_string().contains("no two columns"));
     }

@@ -1,15 +1,15 @@
-//! Markdown as blocks and spans: what our documents use, and an error with its line for all else.
+//! Parses the Markdown subset that our documents use into blocks and spans. Anything else is an
+//! error with its line number.
 
 use anyhow::{Context, Result, bail};
 use pulldown_cmark::{CodeBlockKind, Event, Options, Parser, Tag, TagEnd};
 use std::ops::Range;
 
-/// A block and its line.
+/// A value with its line number.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Placed<T> {
-    /// Counted from 1.
+    /// 1-based.
     pub line: usize,
-    /// What stands there.
     pub what: T,
 }
 
@@ -18,29 +18,26 @@ pub struct Placed<T> {
 pub enum Block {
     /// A heading and its level.
     Heading(usize, String),
-    /// Sentences.
     Paragraph(Vec<Span>),
-    /// Rows below the names of their columns.
+    /// Column names and rows.
     Table(Vec<String>, Vec<Placed<Vec<Vec<Span>>>>),
-    /// Lines that stay as they are.
+    /// Verbatim lines.
     Code(Vec<String>),
-    /// Points of a list.
+    /// The items of a list.
     List(Vec<Vec<Span>>),
 }
 
-/// Text of one kind.
+/// A run of text in one style.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Span {
-    /// The text, without marks.
+    /// The text, without markup.
     pub text: String,
-    /// How it is set.
     pub kind: Kind,
 }
 
-/// How text is set.
+/// A text style.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Kind {
-    /// As the rest.
     Plain,
     /// `code`
     Code,
@@ -50,11 +47,11 @@ pub enum Kind {
     StrongCode,
     /// *emphasis*
     Emphasis,
-    /// Points to a place.
+    /// A link and its target.
     Link(String),
 }
 
-/// Reads a document; `name` is for errors.
+/// Parses a document. `name` is used in errors.
 pub fn read(name: &str, text: &str) -> Result<Vec<Placed<Block>>> {
     let mut reader = Reader { name, text, events: parse(text) };
     let mut blocks = Vec::new();
@@ -65,7 +62,7 @@ pub fn read(name: &str, text: &str) -> Result<Vec<Placed<Block>>> {
     Ok(blocks)
 }
 
-/// The headings of a document of any kind.
+/// Returns the headings of any Markdown document.
 pub fn headings(text: &str) -> Vec<String> {
     let (mut found, mut inside) = (Vec::<String>::new(), false);
     for (event, _) in parse(text) {
@@ -75,14 +72,14 @@ pub fn headings(text: &str) -> Vec<String> {
                 found.push(String::new());
             }
             Event::End(TagEnd::Heading(_)) => inside = false,
-            Event::Text(text) | Event::Code(text) if inside => found.last_mut().expect("just begun").push_str(&text),
+            Event::Text(text) | Event::Code(text) if inside => found.last_mut().expect("a heading was just pushed").push_str(&text),
             _ => {}
         }
     }
     found
 }
 
-/// Where a link to a heading points.
+/// Returns a heading's link anchor.
 pub fn anchor(heading: &str) -> String {
     let kept = heading.to_lowercase().replace(' ', "-");
     kept.chars().filter(|letter| letter.is_alphanumeric() || "-_".contains(*letter)).collect()
@@ -177,7 +174,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Text up to the end of what it stands in.
+    /// Reads inline text up to `end`.
     fn spans(&mut self, end: TagEnd) -> Result<Vec<Span>> {
         let mut spans: Vec<Span> = Vec::new();
         let (mut strong, mut emphasis) = (false, false);
@@ -202,7 +199,7 @@ impl<'a> Reader<'a> {
                     emphasis = matches!(event, Event::Start(_));
                     continue;
                 }
-                // A point of a list whose points have empty lines between.
+                // An item of a loose list, whose items are separated by blank lines.
                 (Event::Start(Tag::Paragraph), _) if end == TagEnd::Item && paragraphs == 0 => {
                     paragraphs = 1;
                     continue;
@@ -260,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_known_fails_with_its_line() {
+    fn unsupported_markdown_fails_with_its_line() {
         let unknown = [
             "x\n\n> quoted\n",
             "x\n\n1. first\n",

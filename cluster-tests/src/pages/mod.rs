@@ -1,8 +1,7 @@
-//! `lvs-pages`: man pages and shell completions of the package, made of what exists: the command line's definition and docs/configuration.md.
+//! `lvs-pages`: generates the package's man pages and shell completions.
 //!
-//! # Map
-//! `commands` makes the pages of section 8 of the help texts (`help` takes those apart), `formats` those of section 5 of the document (`markdown`
-//! reads it), `page` is one page in the making, `source` makes its text clean, `completions` is for the shells.
+//! Section 8 comes from the command line's definition and help texts, and section 5 from the
+//! reference pages in docs/.
 
 mod commands;
 mod completions;
@@ -25,11 +24,11 @@ use time::{OffsetDateTime, macros::format_description};
 
 /// Writes the man pages and shell completions of lvs-agent.
 ///
-/// The date of the pages is SOURCE_DATE_EPOCH if that is set, or else the day that CHANGELOG.md gives for this version; without either they have none.
+/// Pages are dated SOURCE_DATE_EPOCH if set, or else this version's date in CHANGELOG.md, if any.
 #[derive(Parser, Debug)]
 #[command(name = "lvs-pages")]
 struct Args {
-    /// A folder of their own: pages go to OUT_DIR/man, completions to OUT_DIR/completions.
+    /// A dedicated directory. Pages go to OUT_DIR/man, completions to OUT_DIR/completions.
     out_dir: PathBuf,
 }
 
@@ -55,12 +54,12 @@ fn run(out: &Path) -> Result<()> {
     write(&out.join("completions"), &completions::files(&lvs_agent::cli::Args::command())?)
 }
 
-/// The project's root.
+/// Returns the workspace root.
 fn tree() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("a member lies in its workspace").to_owned()
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate is inside the workspace").to_owned()
 }
 
-/// All pages with their file names.
+/// Returns all pages with their file names.
 fn manual(tree: &Path, stamp: &Stamp) -> Result<Vec<(String, String)>> {
     let mut root = lvs_agent::cli::Args::command();
     root.build();
@@ -70,12 +69,12 @@ fn manual(tree: &Path, stamp: &Stamp) -> Result<Vec<(String, String)>> {
     Ok(pages)
 }
 
-/// The commands below a command that users see, without the `help` that clap adds.
+/// Returns the visible subcommands, without clap's `help`.
 fn visible(command: &Command) -> impl Iterator<Item = &Command> {
     command.get_subcommands().filter(|command| !command.is_hide_set() && command.get_name() != "help")
 }
 
-/// The pages that a text speaks of.
+/// Returns the pages that `text` mentions.
 fn references(text: &str, commands: &[String]) -> Vec<(u8, String)> {
     let spoken = |name: &&String| {
         let words = format!("lvs-agent {name}");
@@ -91,11 +90,11 @@ fn references(text: &str, commands: &[String]) -> Vec<(u8, String)> {
     pages
 }
 
-/// The date of the pages: never today's, so that the same sources give the same pages.
+/// Returns the pages' date. Never today's, so that builds are reproducible.
 fn date(epoch: Option<&str>, changelog: &str, version: &str) -> Result<String> {
     if let Some(epoch) = epoch {
         let seconds = epoch.parse().ok().and_then(|seconds| OffsetDateTime::from_unix_timestamp(seconds).ok());
-        let day = seconds.with_context(|| format!("SOURCE_DATE_EPOCH is no Unix time: `{epoch}`"))?.date();
+        let day = seconds.with_context(|| format!("SOURCE_DATE_EPOCH is not a Unix time: `{epoch}`"))?.date();
         return Ok(day.format(format_description!("[year]-[month]-[day]"))?);
     }
     let heading = |line: &str| {
@@ -105,13 +104,14 @@ fn date(epoch: Option<&str>, changelog: &str, version: &str) -> Result<String> {
     Ok(changelog.lines().find_map(heading).unwrap_or_default())
 }
 
-/// Writes the files into a folder that has no others: what was left of another version would be packaged with them.
+/// Writes the files. Fails if the directory has others, since leftovers would end up in the
+/// package.
 fn write(folder: &Path, files: &[(String, String)]) -> Result<()> {
-    fs::create_dir_all(folder).with_context(|| format!("cannot make the folder {}", folder.display()))?;
-    for entry in fs::read_dir(folder).with_context(|| format!("cannot read the folder {}", folder.display()))? {
+    fs::create_dir_all(folder).with_context(|| format!("cannot create the directory {}", folder.display()))?;
+    for entry in fs::read_dir(folder).with_context(|| format!("cannot read the directory {}", folder.display()))? {
         let name = entry?.file_name();
         if !files.iter().any(|(file, _)| name == file.as_str()) {
-            bail!("{} is none of these files: remove it, or name another folder", folder.join(name).display());
+            bail!("unexpected file {}: remove it, or use another directory", folder.join(name).display());
         }
     }
     for (file, text) in files {

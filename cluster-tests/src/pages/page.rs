@@ -1,41 +1,42 @@
-//! One man page in the making: sections, paragraphs, tagged lists and examples; its text is made clean at the end (`source.rs`).
+//! Builds one man page from sections, paragraphs, tagged lists and examples.
 
 use super::source;
 use anyhow::{Context, Result};
 use roff::{Inline, Roff, bold, roman};
 
-/// Columns of an example on a terminal of 80: man(1) leaves two free, and indents by seven.
+/// Width of an example on an 80-column terminal: man(1) leaves two columns free and indents by
+/// seven.
 pub const EXAMPLE_COLUMNS: usize = 71;
 
-/// What all pages of one run have in common.
+/// The date and version shared by all pages.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Stamp {
-    /// When the version was released; empty if it was not.
+    /// The release date, or empty if unreleased.
     pub date: String,
     /// Version of lvs-agent.
     pub version: String,
 }
 
-/// A page of the manual.
+/// A man page under construction.
 #[derive(Debug)]
 pub struct Page {
     source: String,
 }
 
 impl Page {
-    /// Begins the page `name(section)` by its title line.
+    /// Starts the page `name(section)` with its title line.
     pub fn new(name: &str, section: u8, stamp: &Stamp) -> Self {
         let manual = if section == 5 { "File Formats" } else { "System Administration" };
         let quoted = |text: &str| format!("\"{text}\"");
         let (date, version) = (quoted(&stamp.date), quoted(&format!("lvs\\-agent {}", stamp.version)));
         let title = name.to_uppercase().replace('-', "\\-");
-        // Only here the arguments are quoted by us: roff drops an empty one. Lines are not stretched and words
-        // not cut, not even after a macro that sets hyphenation again by HY.
+        // Quote these arguments ourselves, since roff drops empty ones. Disable justification and
+        // hyphenation, including HY, from which macros would re-enable it.
         let source = format!(".TH {title} {section} {date} {version} {}\n.ad l\n.nh\n.nr HY 0\n", quoted(manual));
         Self { source }
     }
 
-    /// Takes what clap_mangen or roff has made.
+    /// Appends output of clap_mangen or roff.
     pub fn add(&mut self, roff: &str) -> &mut Self {
         self.source += source::without_preamble(roff);
         self
@@ -47,21 +48,19 @@ impl Page {
         self.add(&roff.render())
     }
 
-    /// Begins a section.
     pub fn section(&mut self, name: &str) -> &mut Self {
         self.roff(|roff| {
             roff.control("SH", [name]);
         })
     }
 
-    /// Begins a part of a section.
     pub fn subsection(&mut self, name: &str) -> &mut Self {
         self.roff(|roff| {
             roff.control("SS", [name.replace('-', "\\-").as_str()]);
         })
     }
 
-    /// A paragraph; the first of a section is one without `.PP`, which nroff would skip with a warning.
+    /// Adds a paragraph. The first in a section has no `.PP`, which nroff would warn about.
     pub fn paragraph(&mut self, text: Vec<Inline>) -> &mut Self {
         let control = (!self.at_heading()).then_some("PP");
         self.roff(|roff| {
@@ -72,7 +71,7 @@ impl Page {
         })
     }
 
-    /// Lines below each other, as forms of a command are.
+    /// Adds lines separated by breaks, as for a synopsis.
     pub fn lines(&mut self, lines: Vec<Vec<Inline>>) -> &mut Self {
         for (at, line) in lines.into_iter().enumerate() {
             if at == 0 {
@@ -86,7 +85,7 @@ impl Page {
         self
     }
 
-    /// A tag and what is told of it, in paragraphs that follow each other closely.
+    /// Adds a tag and its description, whose parts are separated by breaks.
     pub fn tagged(&mut self, tag: Vec<Inline>, bodies: Vec<Vec<Inline>>) -> &mut Self {
         self.roff(|roff| {
             roff.control("TP", []).text(tag);
@@ -99,14 +98,14 @@ impl Page {
         })
     }
 
-    /// One point of a list.
+    /// Adds a list item.
     pub fn bullet(&mut self, text: Vec<Inline>) -> &mut Self {
         self.roff(|roff| {
             roff.control("IP", ["\\(bu", "2"]).text(text);
         })
     }
 
-    /// Lines that stay as they are.
+    /// Adds verbatim lines.
     pub fn example(&mut self, lines: &[String]) -> &mut Self {
         let control = (!self.at_heading()).then_some("PP");
         self.roff(|roff| {
@@ -121,7 +120,7 @@ impl Page {
         })
     }
 
-    /// The pages that are named, in the order of man-pages(7).
+    /// Adds SEE ALSO, sorted as in man-pages(7).
     pub fn see_also(&mut self, mut pages: Vec<(u8, String)>) -> &mut Self {
         pages.sort();
         pages.dedup();
@@ -133,7 +132,7 @@ impl Page {
         self.section("SEE ALSO").paragraph(references)
     }
 
-    /// The page's source.
+    /// Returns the normalised roff source.
     pub fn finish(&self) -> String {
         source::clean(&self.source)
     }
@@ -144,7 +143,7 @@ impl Page {
     }
 }
 
-/// Text in which code stands in backticks.
+/// Prose with code in backticks.
 pub fn prose(text: &str) -> Vec<Inline> {
     vec![roman(text)]
 }
@@ -154,8 +153,8 @@ pub fn reference(name: &str, section: u8) -> Vec<Inline> {
     vec![bold(name), roman(format!("({section})"))]
 }
 
-/// Lines of shell or TOML as they fit on a terminal of 80 columns: where one is too long, remarks go on lines of their own, and commands go on after a `|`,
-/// `&&` or `\`. The line breaks that were there stay.
+/// Fits shell or TOML lines to 80 columns. If any is too long, comments move to their own lines,
+/// and commands continue after `|`, `&&` or `\`. Existing line breaks stay.
 pub fn fitting(lines: &[String]) -> Result<Vec<String>> {
     if lines.iter().all(|line| fits(line)) {
         return Ok(lines.to_vec());
@@ -181,7 +180,8 @@ fn fits(line: &str) -> bool {
     line.chars().count() <= EXAMPLE_COLUMNS
 }
 
-/// Breaks a line at its spaces; each line but the first begins with `next`, each but the last ends with `end`, which a shell's operator needs not.
+/// Breaks a line at spaces. Continuation lines start with `next`, and broken lines end with `end`
+/// unless they end in a shell operator.
 fn broken(line: &str, next: &str, end: &str) -> Result<Vec<String>> {
     let (mut lines, mut rest) = (Vec::new(), line.to_owned());
     while !fits(&rest) {
@@ -199,7 +199,7 @@ fn broken(line: &str, next: &str, end: &str) -> Result<Vec<String>> {
     Ok(lines)
 }
 
-/// Where the spaces outside of quotation marks are; anywhere in a remark.
+/// Returns the positions of spaces outside quotes, or of all spaces in a comment.
 fn breakable(line: &str) -> Vec<usize> {
     let remark = line.trim_start().starts_with('#');
     let mut quote = None;
@@ -224,27 +224,27 @@ mod tests {
     }
 
     #[test]
-    fn lines_that_fit_stay_as_they_are() {
+    fn short_lines_are_unchanged() {
         let text = "lvs-agent leave\nlvs-agent leave --yes          # without asking";
         assert_eq!(fitted(text), text);
     }
 
     #[test]
-    fn remarks_go_before_their_lines_where_one_is_too_long() {
+    fn comments_move_above_long_lines() {
         let text = "a\nb          # short\nlvs-agent join --timeout 300                # the seeds of agent.toml; the node's keys were put back";
         let wanted = "a\n# short\nb\n# the seeds of agent.toml; the node's keys were put back\nlvs-agent join --timeout 300";
         assert_eq!(fitted(text), wanted);
     }
 
     #[test]
-    fn a_long_command_goes_on_after_an_operator() {
+    fn long_command_breaks_after_an_operator() {
         let text = "ssh d1 lvs-agent token create --json | jq -r .token | lvs-agent join 10.0.0.11 --token-file -";
         let wanted = "ssh d1 lvs-agent token create --json | jq -r .token |\n    lvs-agent join 10.0.0.11 --token-file -";
         assert_eq!(fitted(text), wanted);
     }
 
     #[test]
-    fn a_long_command_without_operator_goes_on_after_a_backslash_and_keeps_its_quotes_whole() {
+    fn long_command_breaks_outside_quotes() {
         let text = "lvs-agent one two three four five six seven eight --text 'several words that must stay one'";
         let wanted = "lvs-agent one two three four five six seven eight --text \\\n    'several words that must stay one'";
         assert_eq!(fitted(text), wanted);
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_without_a_date_keeps_the_place_of_its_version() {
+    fn empty_date_keeps_the_version_in_place() {
         let page = Page::new("lvs-agent", 8, &Stamp { date: String::new(), version: "1.2.3".to_owned() }).finish();
         let wanted = ".TH LVS\\-AGENT 8 \"\" \"lvs\\-agent 1.2.3\" \"System Administration\"\n";
         assert!(page.starts_with(wanted), "{page}");

@@ -1,20 +1,21 @@
-//! The source of a page made clean: what groff and mandoc would draw otherwise than it is meant, or warn of.
+//! Normalises a page's roff source, so that groff and mandoc render it as intended and without
+//! warnings.
 
 use std::fmt::Write;
 
-/// Bytes of a line of text; mandoc remarks on those above 80.
+/// Maximum bytes per text line. mandoc warns above 80.
 const LINE_BYTES: usize = 76;
 
-/// What the roff crate begins each document with; `clean` needs none.
+/// The roff crate starts every document with this. `clean` does not need it.
 const PREAMBLE: &str = ".ie \\n(.g .ds Aq \\(aq\n.el .ds Aq '\n";
 
-/// A document of the roff crate as a part of a page.
+/// Strips the roff crate's preamble.
 pub fn without_preamble(roff: &str) -> &str {
     roff.strip_prefix(PREAMBLE).unwrap_or(roff)
 }
 
-/// Makes the source of a page clean. Code in backticks becomes bold, each sentence begins a line, letters that nroff would replace by
-/// typographical ones are named.
+/// Normalises roff source: makes code in backticks bold, starts each sentence on a new line, and
+/// escapes characters that nroff would replace with typographic ones.
 pub fn clean(source: &str) -> String {
     let mut lines: Vec<String> = Vec::new();
     let (mut in_example, mut is_tag) = (false, false);
@@ -26,7 +27,7 @@ pub fn clean(source: &str) -> String {
             _ => {}
         }
         if control {
-            // clap_mangen breaks twice for an empty line, which mandoc does not want.
+            // clap_mangen emits two breaks for an empty line, which mandoc warns about.
             if !(line == ".br" && lines.last().is_some_and(|last| last == ".br")) {
                 lines.push(named_letters(line.trim_end()));
             }
@@ -46,7 +47,7 @@ pub fn clean(source: &str) -> String {
     lines.join("\n") + "\n"
 }
 
-/// Backslashes and apostrophes as groff and mandoc name them.
+/// Replaces backslashes and apostrophes with their portable names.
 fn named_escapes(line: &str) -> String {
     let mut named = String::new();
     let mut rest = line;
@@ -55,7 +56,7 @@ fn named_escapes(line: &str) -> String {
         let (name, length) = match &rest[at..] {
             escape if escape.starts_with("\\\\") => ("\\e", 2),
             escape if escape.starts_with("\\*(Aq") => ("\\(aq", 5),
-            // Taken whole, so that the letter after it begins no escape.
+            // Consume the whole escape, so that its second character cannot start another.
             escape => {
                 let length = 1 + escape[1..].chars().next().map_or(0, char::len_utf8);
                 (&escape[..length], length)
@@ -67,7 +68,7 @@ fn named_escapes(line: &str) -> String {
     named + rest
 }
 
-/// `code` in bold; a backtick without another stays one.
+/// Makes `code` bold. An unpaired backtick is kept.
 fn bold_code(line: &str) -> String {
     let mut parts: Vec<&str> = line.split('`').collect();
     let single = parts.len().is_multiple_of(2).then(|| parts.pop()).flatten();
@@ -82,7 +83,7 @@ fn bold_code(line: &str) -> String {
     text
 }
 
-/// Letters that are not ASCII, or that nroff draws as others.
+/// Escapes non-ASCII characters and those that nroff would substitute.
 fn named_letters(line: &str) -> String {
     let mut named = String::new();
     for letter in line.chars() {
@@ -92,17 +93,18 @@ fn named_letters(line: &str) -> String {
             '~' => named += "\\(ti",
             '\u{a0}' => named += "\\ ",
             letter if letter.is_ascii() => named.push(letter),
-            letter => write!(named, "\\[u{:04X}]", u32::from(letter)).expect("a String takes all"),
+            letter => write!(named, "\\[u{:04X}]", u32::from(letter)).expect("writing to a string cannot fail"),
         }
     }
     named
 }
 
-/// A line of text as lines of the source: one for each sentence, so that the end of one is known as such, and none too long.
+/// Wraps text to one sentence per line, so that roff recognises sentence ends, and limits line
+/// length.
 fn wrapped(line: &str) -> Vec<String> {
     let mut lines = vec![String::new()];
     for (at, word) in words(line).iter().enumerate() {
-        let current = lines.last_mut().expect("begun with one");
+        let current = lines.last_mut().expect("starts with one line");
         let ended = ends_sentence(current);
         if at == 0 {
             *current = (*word).to_owned();
@@ -120,7 +122,7 @@ fn wrapped(line: &str) -> Vec<String> {
     lines
 }
 
-/// Words, between spaces that are no part of an escape.
+/// Splits at spaces that are not part of an escape.
 fn words(line: &str) -> Vec<&str> {
     let mut found = Vec::new();
     let mut begin = 0;
@@ -150,13 +152,13 @@ mod tests {
     }
 
     #[test]
-    fn long_lines_are_broken_and_a_word_that_looks_like_a_request_is_none() {
+    fn wrapped_word_is_not_taken_for_a_request() {
         let text = format!("{} .toml files, etc. and so on", "word ".repeat(15).trim_end());
         assert_eq!(clean(&text), format!("{}\n\\&.toml files, etc. and so on\n", "word ".repeat(15).trim_end()));
     }
 
     #[test]
-    fn letters_are_drawn_as_they_are_meant() {
+    fn special_characters_are_escaped() {
         assert_eq!(clean("a `b` and ` \\\\ \\*(Aq ~^ –\n"), "a \\fBb\\fR and \\(ga \\e \\(aq \\(ti\\(ha \\[u2013]\n");
         assert_eq!(clean("\\\\\\-x\n"), "\\e\\-x\n");
         assert_eq!(clean("[\\-\\-token\u{a0}TOKEN]\n"), "[\\-\\-token\\ TOKEN]\n");
@@ -170,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn empty_lines_of_text_are_spaces_and_breaks_are_not_doubled() {
+    fn blank_lines_become_sp_and_breaks_collapse() {
         assert_eq!(clean("a\n\nb\n.br\n\n.br\nc\n"), "a\n.sp\nb\n.br\nc\n");
     }
 }

@@ -1,4 +1,4 @@
-//! The pages and completions of the real command line and the real document.
+//! Tests of the pages and completions generated from the real command line and documents.
 
 use super::*;
 use std::process::Command as Program;
@@ -15,12 +15,12 @@ fn page(name: &str) -> String {
     pages().into_iter().find(|(file, _)| file == name).unwrap_or_else(|| panic!("no page {name}")).1
 }
 
-/// A page without font changes and escapes of its names.
+/// Strips font changes and escapes from a page.
 fn plain(page: &str) -> String {
     page.replace("\\fB", "").replace("\\fI", "").replace("\\fR", "").replace("\\-", "-").replace("\\[u2026]", "…")
 }
 
-/// The commands that `lvs-agent --help` lists, read from its text.
+/// Parses the command names out of `lvs-agent --help`.
 fn listed(help: &str) -> Vec<String> {
     let commands = help.split("Commands:\n").nth(1).expect("there are commands").split("\n\n").next().expect("split has one");
     let name = |line: &str| {
@@ -30,7 +30,7 @@ fn listed(help: &str) -> Vec<String> {
 }
 
 #[test]
-fn every_command_that_help_lists_has_a_page_and_is_completed_and_no_other() {
+fn visible_commands_have_pages_and_completions() {
     let help = lvs_agent::cli::Args::command().render_help().to_string();
     let commands = listed(&help);
     assert!(commands.contains(&"ca".to_owned()) && commands.len() > 10, "{commands:?}");
@@ -63,7 +63,7 @@ fn every_command_that_help_lists_has_a_page_and_is_completed_and_no_other() {
     }
 }
 
-/// What bash offers at the end of these words.
+/// Returns bash's completions for these words.
 fn bash_offers(file: &Path, words: &[&str]) -> Vec<String> {
     let script = "source \"$1\"; shift; COMP_WORDS=(\"$@\"); COMP_CWORD=$(($# - 1)); \
                   function=$(complete -p lvs-agent); function=${function##*-F }; function=${function%% *}; \"$function\" lvs-agent \"${@: -1}\" \"${@: -2:1}\"; echo \"${COMPREPLY[@]}\"";
@@ -73,7 +73,7 @@ fn bash_offers(file: &Path, words: &[&str]) -> Vec<String> {
 }
 
 #[test]
-fn bash_completes_the_commands_and_options_of_every_command() {
+fn bash_completes_commands_and_options() {
     let folder = Folder::new("bash");
     write(&folder.0, &completions::files(&lvs_agent::cli::Args::command()).unwrap()).unwrap();
     let file = folder.0.join("lvs-agent.bash");
@@ -99,7 +99,7 @@ fn bash_completes_the_commands_and_options_of_every_command() {
 }
 
 #[test]
-fn a_group_has_its_commands_in_its_page_with_their_options_and_examples() {
+fn subcommands_appear_in_their_parents_page() {
     let mut root = lvs_agent::cli::Args::command();
     root.build();
     let groups: Vec<&Command> = visible(&root).filter(|command| command.has_subcommands()).collect();
@@ -120,14 +120,14 @@ fn a_group_has_its_commands_in_its_page_with_their_options_and_examples() {
 }
 
 #[test]
-fn the_overview_has_the_help_texts_files_and_exit_codes_and_the_environment() {
+fn overview_has_files_exit_codes_and_environment() {
     let overview = plain(&page("lvs-agent.8"));
     for wanted in [
-        ".SH \"EXIT STATUS\"\n.TP\n0\ndone\n",
+        ".SH \"EXIT STATUS\"\n.TP\n0\nsuccess\n",
         ".TP\n10\nplan --exit-code: there are changes\n",
         ".SH FILES\n.TP\n/etc/lvs-agent/agent.toml\nthis node\\(aqs configuration\n",
-        ".TP\nLVS_AGENT_CONFIG\nStands for --config where that is not given.\n",
-        ".TP\nLVS_AGENT_TOKEN\nStands for --token of lvs-agent-join(8) where that is",
+        ".TP\nLVS_AGENT_CONFIG\nUsed for --config if that is not given.\n",
+        ".TP\nLVS_AGENT_TOKEN\nUsed for --token of lvs-agent-join(8) if that is",
         ".TH LVS-AGENT 8 \"2026-01-02\" \"lvs-agent 1.2.3\" \"System Administration\"\n",
     ] {
         assert!(overview.contains(wanted), "{wanted}\nis not in\n{overview}");
@@ -140,7 +140,7 @@ fn documents() -> [String; 2] {
 }
 
 #[test]
-fn every_key_of_the_document_is_a_tag_of_its_page() {
+fn every_documented_key_is_a_tag() {
     let [agent, cluster] = documents();
     for (part, name, least) in [(agent, "agent.toml.5", 15), (cluster, "cluster.toml.5", 20)] {
         let text = page(name);
@@ -158,7 +158,7 @@ fn every_key_of_the_document_is_a_tag_of_its_page() {
 }
 
 #[test]
-fn every_sentence_of_the_document_is_in_its_page() {
+fn every_documented_sentence_is_in_its_page() {
     let words = |text: &str| {
         let bare: String = text.chars().filter(|letter| letter.is_alphanumeric()).collect();
         bare.to_lowercase()
@@ -173,7 +173,7 @@ fn every_sentence_of_the_document_is_in_its_page() {
             assert!(text.contains(&words(what)), "{name} lacks: {what}");
         }
         let prose = part.lines().filter(|line| !line.contains("](") && !line.starts_with(['#', '|', '`']));
-        // What is told of a TOML table stands below its name there.
+        // A TOML table's description follows its name on the same line.
         let prose = prose.map(|line| line.split_once("`**: ").map_or(line, |(_, told)| told));
         for line in prose.map(words).filter(|line| line.len() > 20) {
             assert!(text.contains(&line), "{name} lacks: {line}");
@@ -181,7 +181,7 @@ fn every_sentence_of_the_document_is_in_its_page() {
     }
 }
 
-/// The pages in a folder of their own; removed at the end.
+/// A temporary directory, removed on drop.
 struct Folder(PathBuf);
 
 impl Folder {
@@ -197,7 +197,7 @@ impl Drop for Folder {
 }
 
 #[test]
-fn groff_and_mandoc_have_no_warning_and_lines_fit_80_columns() {
+fn pages_lint_cleanly_and_fit_80_columns() {
     let folder = Folder::new("lint");
     write(&folder.0, &pages()).unwrap();
     let groff: (&str, &[&str]) = ("groff", &["-ww", "-man", "-Tutf8", "-rLL=78n", "-P-cbou"]);
@@ -226,28 +226,28 @@ fn groff_and_mandoc_have_no_warning_and_lines_fit_80_columns() {
 }
 
 #[test]
-fn the_date_is_the_releases_or_that_of_the_sources() {
+fn date_comes_from_changelog_or_source_date_epoch() {
     let changelog = "# Changelog\n\n## Unreleased\n\n## [1.2.3] - 2026-03-04\n- x\n\n## 1.2 - 2025-01-01\n";
     assert_eq!(date(None, changelog, "1.2.3").unwrap(), "2026-03-04");
     assert_eq!(date(None, changelog, "1.2").unwrap(), "2025-01-01");
     assert_eq!(date(None, changelog, "1.3.0").unwrap(), "");
     assert_eq!(date(Some("86400"), changelog, "1.2.3").unwrap(), "1970-01-02");
-    assert!(date(Some("today"), changelog, "1.2.3").unwrap_err().to_string().contains("no Unix time: `today`"));
+    assert!(date(Some("today"), changelog, "1.2.3").unwrap_err().to_string().contains("not a Unix time: `today`"));
 }
 
 #[test]
-fn a_folder_with_other_files_is_refused_and_stays_as_it_is() {
+fn directory_with_other_files_is_refused() {
     let folder = Folder::new("others");
     let files = |names: &[&str]| names.iter().map(|name| ((*name).to_owned(), "text".to_owned())).collect::<Vec<_>>();
     write(&folder.0, &files(&["a.8", "b.8"])).unwrap();
     write(&folder.0, &files(&["a.8", "b.8"])).unwrap();
     let error = write(&folder.0, &files(&["a.8", "c.8"])).unwrap_err().to_string();
-    assert!(error.contains("b.8 is none of these files"), "{error}");
+    assert!(error.contains("b.8: remove it"), "{error}");
     assert!(!folder.0.join("c.8").exists());
 }
 
 #[test]
-fn a_page_refers_to_those_that_it_speaks_of() {
+fn page_refers_to_the_pages_it_mentions() {
     let commands = ["node", "plan", "no"].map(str::to_owned);
     let found = references("see `lvs-agent node list` and the cluster file; not lvs-agent planned", &commands);
     assert_eq!(found, [(8, "lvs-agent-node".to_owned()), (5, "cluster.toml".to_owned())]);

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 /// The alert of an event without an end, such as a failover, fires for this long.
 const MOMENTARY_MS: u64 = 300_000;
-/// Of more such events only the latest become alerts.
+/// Only the latest events become momentary alerts.
 const MAX_MOMENTARY: usize = 100;
 /// PagerDuty's limit for a `dedup_key`.
 const MAX_KEY_BYTES: usize = 255;
@@ -23,7 +23,7 @@ const WARNINGS: [(&str, [EventKind; 2]); 3] = [
     ("node_unreachable", [EventKind::NodeSilent, EventKind::NodeHeard]),
 ];
 
-/// A fault that holds for some time. All nodes derive the same labels for it.
+/// A fault that lasts for some time. All nodes derive the same labels for it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Alert {
     pub(super) cluster: String,
@@ -64,7 +64,8 @@ impl Alert {
         conditions.iter().filter(is_wanted).map(alert).collect()
     }
 
-    /// The momentary alerts that `target` gets. They page people, so `kinds` must ask for them.
+    /// The momentary alerts that `target` gets. They can page an operator, so `kinds` must select
+    /// them explicitly.
     pub fn of_events<'a>(target: &NotifyTarget, cluster: &str, events: impl DoubleEndedIterator<Item = &'a Event>) -> Vec<Self> {
         let has_condition = |kind| CRITICAL.contains(kind) || WARNINGS.iter().any(|(_, kinds)| kinds.contains(kind));
         let wanted = events.filter(|event| !target.kinds.is_empty() && target.wants(event.kind) && !has_condition(&event.kind));
@@ -100,7 +101,7 @@ impl Alert {
     }
 }
 
-/// The state of an alert, as a receiver is to have it.
+/// An alert and the state to send for it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct AlertUpdate {
     pub(super) alert: Alert,

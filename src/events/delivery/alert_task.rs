@@ -19,10 +19,10 @@ use tokio::{
 /// Momentary alerts are checked for expiry this often.
 const TICK: Duration = Duration::from_secs(10);
 
-/// The result of a round in which the nodes exchange events.
+/// This node's role for a receiver, as decided in the last event exchange.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Duty {
-    /// This node sends to the receiver, and the others stand by.
+    /// True if this node sends to the receiver while the others stand by.
     pub is_sender: bool,
     /// The alerts of recent events.
     pub momentary: Vec<Alert>,
@@ -34,12 +34,11 @@ pub struct AlertInputs {
     pub cluster: String,
     /// The conditions of `status`.
     pub conditions: watch::Receiver<Option<Vec<Condition>>>,
-    /// This node's part.
     pub duty: watch::Receiver<Option<Duty>>,
 }
 
 impl AlertInputs {
-    /// The alerts that hold, and whether this node sends them.
+    /// Returns the firing alerts, and whether this node sends them.
     fn current(&mut self, target: &NotifyTarget) -> Option<(Vec<Alert>, bool)> {
         let (conditions, duty) = (self.conditions.borrow_and_update(), self.duty.borrow_and_update());
         let (conditions, duty) = (conditions.as_ref()?, duty.as_ref()?);
@@ -69,7 +68,7 @@ pub async fn run(target: NotifyTarget, mut sender: AlertSender, mut inputs: Aler
         }
         let batch = ledger.take_due(start.elapsed());
         reporter.update(|delivery| {
-            // This is written to disk, so a changed summary alone is no reason to publish it.
+            // This is written to disk, so do not publish it when only a summary has changed.
             if !delivery.open.iter().map(Alert::key).eq(ledger.open().map(Alert::key)) {
                 delivery.open = ledger.open().cloned().collect();
             }

@@ -1,4 +1,4 @@
-//! Parses the files of credentials: `headers_file`, and those with one secret. Pure.
+//! Parses credential files: `headers_file` and single-secret files. Pure.
 //!
 //! Errors never quote the content.
 
@@ -25,7 +25,7 @@ pub(super) fn headers(path: &str, bytes: &[u8]) -> Result<HeaderMap, String> {
         }
         headers.append(name, value);
     }
-    if headers.is_empty() { Err(format!("{path} has no header: write one `Name: value` a line")) } else { Ok(headers) }
+    if headers.is_empty() { Err(format!("{path} has no header: write one `Name: value` per line")) } else { Ok(headers) }
 }
 
 fn header(line: &str) -> Option<(HeaderName, HeaderValue)> {
@@ -33,7 +33,7 @@ fn header(line: &str) -> Option<(HeaderName, HeaderValue)> {
     Some((name.trim().parse().ok()?, HeaderValue::from_bytes(value.trim().as_bytes()).ok()?))
 }
 
-/// The first line.
+/// Returns the first line.
 pub(super) fn secret<'a>(path: &str, bytes: &'a [u8]) -> Result<&'a str, String> {
     let line = text(path, bytes)?.lines().next().filter(|line| !line.trim().is_empty());
     line.ok_or_else(|| format!("the first line of {path} is empty: put the secret there"))

@@ -1,9 +1,9 @@
-//! Why a message was not delivered, and the condition that reports it.
+//! Delivery errors, and the condition that reports them.
 
 use crate::model::{Problem, Severity, Subject};
 use std::time::Duration;
 
-/// A failed attempt. The reason holds no secret.
+/// A failed attempt. The reason contains no secrets.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum SendError {
     /// Nothing was sent, and no other message would get through either.
@@ -18,13 +18,13 @@ pub enum SendError {
 }
 
 impl SendError {
-    /// A temporary failure for which the receiver has named no delay.
+    /// A temporary failure without a retry delay from the receiver.
     pub fn temporary(reason: String) -> Self {
         Self::Temporary(reason, Duration::ZERO)
     }
 }
 
-/// A receiver fails.
+/// The condition for a failing receiver.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("cannot notify {receiver}: {error}")]
 pub struct NotifyFailed {

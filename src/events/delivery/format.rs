@@ -19,7 +19,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 use url::form_urlencoded;
 
-/// WeCom's limit. The other chats take more.
+/// WeCom's limit. The other chat services allow more.
 const MAX_CHAT_BYTES: usize = 2048;
 const MAX_PAGERDUTY_SUMMARY_BYTES: usize = 1024;
 const MAX_MAIL_SUBJECT_BYTES: usize = 160;
@@ -35,7 +35,7 @@ pub(super) struct Payload {
     pub(super) query: Option<String>,
 }
 
-/// The pause between two messages that keeps to the service's documented rate limit.
+/// The pause between messages that stays within the service's documented rate limit.
 pub(super) fn gap(format: EventFormat) -> Duration {
     Duration::from_millis(match format {
         EventFormat::Json => 0,
@@ -52,9 +52,9 @@ pub(super) fn gap(format: EventFormat) -> Duration {
 pub(super) fn event(format: EventFormat, event: &Event, secret: Option<&str>, now_unix_ms: u64) -> Payload {
     let summary = headline(&event.subject, &event.text);
     let chat = format!("[lvs-agent] {}: {summary}\n{}, {}", event.kind, event.node, timestamp(event.unix_ms / 1000 * 1000));
-    // A zero-width space keeps "@all" from mentioning anybody, and "[a](b)" from becoming a link.
+    // A zero-width space stops "@all" from becoming a mention and "[a](b)" from becoming a link.
     let chat = chat.replace('@', "@\u{200b}").replace("](", "]\u{200b}(");
-    // The robots have tags such as `<@user>` and `<at>`, but no escape for them.
+    // The chat bots interpret tags such as `<@user>` and `<at>`, and offer no way to escape them.
     let robot_text = || clipped(&chat.replace('<', "＜"), MAX_CHAT_BYTES);
     let body = match format {
         EventFormat::Json => json!(Event { text: summary, ..event.clone() }),

@@ -14,7 +14,7 @@ use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 /// Alertmanager forgets an alert that is not sent again.
 const RESEND: Duration = Duration::from_secs(60);
 const ALERTMANAGER_BATCH: usize = 64;
-/// After a restart, conditions need this long to be known again and to pass their grace periods.
+/// After a restart, conditions need this long to be detected again and pass their grace periods.
 const SETTLE: Duration = Duration::from_secs(15);
 /// A standby remembers an ended alert for this long, in case the sender dies before resolving it.
 const STANDBY_MEMORY: Duration = Duration::from_secs(3600);
@@ -29,7 +29,7 @@ struct Entry {
     ended: Option<Duration>,
     /// This node may have fired it, and so must resolve it even as a standby.
     is_ours: bool,
-    /// `None` once the receiver is up to date for good.
+    /// `None` once nothing more needs to be sent.
     retry: Option<Retry>,
 }
 
@@ -42,14 +42,14 @@ pub(super) struct Ledger {
 }
 
 impl Ledger {
-    /// `open`: the alerts that this node had fired before its restart.
+    /// Creates a ledger. `open` lists the alerts that this node had fired before its restart.
     pub(super) fn new(format: AlertFormat, open: Vec<Alert>, now: Duration) -> Self {
         let entry = |alert| Entry { alert, ended: Some(now), is_ours: true, retry: Some(Retry::at(now + SETTLE)) };
         let entries = open.into_iter().map(|alert| (alert.key(), entry(alert))).collect();
         Self { format, entries, is_sender: false, pacer: Pacer::default() }
     }
 
-    /// Takes in the alerts that hold now, and whether this node is the sender.
+    /// Updates the set of firing alerts, and whether this node is the sender.
     pub(super) fn update(&mut self, alerts: Vec<Alert>, is_sender: bool, now: Duration, unix_ms: u64) {
         let is_current = |alert: &Alert| alert.expires_unix_ms().map(|end| unix_ms < end);
         let firing: BTreeMap<String, Alert> =
@@ -109,8 +109,8 @@ impl Ledger {
         batch
     }
 
-    /// Records the result of a request. Refusals are retried too: the alert holds, and its
-    /// credentials may be corrected.
+    /// Records the result of a request. Refusals are retried too, since the alert is still firing
+    /// and the credentials may be corrected.
     pub(super) fn record(&mut self, batch: &[AlertUpdate], result: &Result<(), SendError>, now: Duration) {
         let first = batch.first().and_then(|update| self.entries.get(&update.alert.key())?.retry).unwrap_or(Retry::at(now));
         let retry = match result {

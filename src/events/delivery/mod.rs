@@ -1,9 +1,7 @@
-//! Delivers events and alerts to the receivers of `[[notify]]`.
+//! Delivers events and alerts to the receivers of `[[notify]]`, with one task per receiver.
 //!
-//! Each receiver has a task. Scripts, chats and mail get every event: `queue_task` takes them from
-//! a `queue`. Alertmanager and PagerDuty mirror the alerts that currently hold: `alert_task` keeps
-//! a `ledger` of them. Both wait as `retry` says. `format` builds requests, `reply` judges
-//! responses, and `io` sends them.
+//! Scripts, chats and mail get every event from a queue. Alertmanager and PagerDuty instead mirror
+//! the currently firing alerts, which a ledger tracks.
 
 mod alert;
 mod alert_task;

@@ -1,7 +1,7 @@
-//! The events that wait for one receiver. Pure.
+//! The queue of events for one receiver. Pure.
 //!
-//! An event that waits for a retry holds back only later events with the same subject, so that
-//! "up" never overtakes "down".
+//! An event that waits for a retry holds back only later events with the same subject, so that "up"
+//! never overtakes "down".
 
 use super::{
     error::SendError,
@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-/// The most events that wait for one receiver. Beyond that the oldest are dropped.
+/// Maximum queue length. Beyond it, the oldest events are dropped.
 pub const CAPACITY: usize = 256;
 /// An event that still fails this long after its first attempt is dropped.
 const GIVE_UP: Duration = Duration::from_secs(600);
@@ -47,7 +47,7 @@ impl Queue {
         self.waiting.push_back(Waiting { event, retry: Retry::at(now), first_attempt: None });
     }
 
-    /// The position of the next event to send, and its time.
+    /// Returns the position of the next event to send, and when it is due.
     pub(super) fn next(&self) -> Option<(usize, Duration)> {
         let mut subjects = BTreeSet::new();
         let heads = self.waiting.iter().enumerate().filter(|(_, waiting)| subjects.insert(&waiting.event.subject));
@@ -77,7 +77,7 @@ impl Queue {
         self.waiting.iter().any(|waiting| waiting.retry.has_failed())
     }
 
-    /// A restarted agent, or the next node, continues after this time.
+    /// The time from which a restarted agent, or the next node, resumes.
     pub(super) fn done_unix_ms(&self) -> u64 {
         self.waiting.iter().map(|waiting| waiting.event.unix_ms.saturating_sub(1)).fold(self.latest_unix_ms, u64::min)
     }

@@ -3,7 +3,7 @@
 use super::text::clipped;
 
 const MAX_QUOTE_BYTES: usize = 200;
-/// The fixed words in the services' URLs. Any other word of a path may be a token.
+/// The fixed words in the services' URLs. Any other word in a path may be a token.
 const PUBLIC_WORDS: [&str; 13] =
     ["alerts", "api", "apis", "bin", "bot", "cgi", "enqueue", "hook", "open", "robot", "send", "services", "webhook"];
 /// Shorter secrets are found only as whole words.
@@ -27,7 +27,7 @@ impl Secrets {
         url::form_urlencoded::parse(query.as_bytes()).for_each(|(_, decoded)| self.add(&decoded));
     }
 
-    /// A receiver's text as one short line without secrets.
+    /// Returns a receiver's text as one short line without secrets.
     pub(super) fn quote(&self, text: &str) -> String {
         let mut line = String::new();
         for piece in text.trim().split_inclusive(|c: char| !c.is_alphanumeric()) {

@@ -1,4 +1,4 @@
-//! Judges a webhook's response: its status, a refusal in its body, or a redirect. Pure.
+//! Classifies a webhook's response by its status, its body and any redirect. Pure.
 
 use super::{error::SendError, redact::Secrets};
 use crate::model::notify::{AlertFormat, EventFormat, WebhookFormat, WebhookUrl};
@@ -12,20 +12,20 @@ use url::Url;
 
 /// The rate limit codes of DingTalk (two), WeCom (two) and Feishu.
 const RATE_LIMITED: [i64; 5] = [130_101, 410_100, 45_009, 45_033, 11_232];
-/// The robots count messages per minute.
+/// The chat bots count messages per minute.
 const RATE_LIMIT_WINDOW: Duration = Duration::from_secs(60);
 /// "System busy" at DingTalk and WeCom.
 const BUSY: i64 = -1;
 
-/// The next step after a response that is no failure.
+/// The outcome of a response that is not a failure.
 #[derive(PartialEq, Eq, Debug)]
 pub(super) enum Outcome {
     Accepted,
-    /// The request is to be repeated there.
+    /// Repeat the request at this URL.
     Redirect(WebhookUrl),
 }
 
-/// Judges the response to a request for `url`. `now` is the Unix time.
+/// Classifies the response to a request for `url`. `now` is the Unix time.
 pub(super) fn judge(
     format: WebhookFormat,
     url: &WebhookUrl,
@@ -49,11 +49,11 @@ pub(super) fn judge(
         Some(format!("status {status}")),
         code.map(|(field, code)| format!("{field} {code}")),
         Some(secrets.quote(&explanation(text, &json))).filter(|quote| !quote.is_empty()),
-        (status.is_success() && code.is_none()).then(|| "this is no confirmation; check `url` and `format`".to_owned()),
+        (status.is_success() && code.is_none()).then(|| "unexpected response; check `url` and `format`".to_owned()),
     ];
     let reason = parts.into_iter().flatten().collect::<Vec<_>>().join(": ");
     let wait = retry_after(response, now);
-    // These two client errors are no fault of the request (RFC 9110 §15.5.9, RFC 6585 §4).
+    // These two client errors are not caused by the request (RFC 9110 §15.5.9, RFC 6585 §4).
     let is_temporary = status.is_server_error() || matches!(status, StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS);
     Err(match code {
         Some((_, code)) if RATE_LIMITED.contains(&code) => SendError::Temporary(reason, wait.unwrap_or(RATE_LIMIT_WINDOW)),
@@ -62,7 +62,7 @@ pub(super) fn judge(
     })
 }
 
-/// The result code of a chat robot, and the name of its field.
+/// Returns a chat bot's result code, with the name of its field.
 fn robot_code(format: WebhookFormat, json: &Value) -> Option<(&'static str, i64)> {
     let field = |name: &'static str| Some((name, json[name].as_i64().or_else(|| json[name].as_str()?.parse().ok())?));
     if format == WebhookFormat::Events(EventFormat::Feishu) {
@@ -89,7 +89,7 @@ fn is_acceptance(format: WebhookFormat, text: &str, json: &Value, code: Option<i
     is_expected && !is_refusal
 }
 
-/// The part of a body that may explain a failure. An HTML page does not.
+/// Extracts the part of a body that may explain a failure. HTML pages are ignored.
 fn explanation(text: &str, json: &Value) -> String {
     if !json.is_object() {
         return if text.starts_with('<') { String::new() } else { json.as_str().unwrap_or(text).to_owned() };
@@ -115,7 +115,7 @@ fn redirect(from: &WebhookUrl, response: &Response<Vec<u8>>) -> Result<WebhookUr
     let to = location().ok_or("the redirect has no usable Location")?;
     let is_same_origin = (to.is_tls, to.port) == (from.is_tls, from.port);
     if !to.host.eq_ignore_ascii_case(&from.host) || !(is_same_origin || to.is_tls && !from.is_tls) {
-        return Err(format!("the redirect to {to} is not followed; if that server is right, put it into `url`"));
+        return Err(format!("the redirect to {to} is not followed; if that server is correct, put it in `url`"));
     }
     match response.status().as_u16() {
         301 | 302 | 307 | 308 => Ok(to),
@@ -146,18 +146,18 @@ mod tests {
             ("json", 404, "Cannot POST /TOKEN", "refused: status 404 Not Found: Cannot POST /…"),
             ("json", 502, "<html>TOKEN</html>", "retry in 0: status 502 Bad Gateway"),
             ("slack", 200, "ok", "accepted"),
-            ("slack", 200, r#"{"ok":false,"error":"not_authed"}"#, "refused: status 200 OK: not_authed: this is no conf"),
+            ("slack", 200, r#"{"ok":false,"error":"not_authed"}"#, "refused: status 200 OK: not_authed: unexpected response"),
             ("slack", 200, "invalid_payload", "refused: status 200 OK: invalid_payload"),
             ("slack", 410, "channel_is_archived", "refused: status 410 Gone: channel_is_archived"),
             ("dingtalk", 200, r#"{"errcode":"0","errmsg":"ok"}"#, "accepted"),
             ("dingtalk", 200, r#"{"errcode":410100,"errmsg":"too fast"}"#, "retry in 60: status 200 OK: errcode 410100"),
-            ("dingtalk", 200, "<html>", "refused: status 200 OK: this is no confirmation"),
+            ("dingtalk", 200, "<html>", "refused: status 200 OK: unexpected response"),
             ("wecom", 200, r#"{"errcode":-1}"#, "retry in 0: status 200 OK: errcode -1"),
             ("wecom", 200, r#"{"errcode":93000}"#, "refused: status 200 OK: errcode 93000"),
             ("feishu", 200, r#"{"StatusCode":0}"#, "accepted"),
             ("feishu", 400, r#"{"code":11232}"#, "retry in 60: status 400 Bad Request: code 11232"),
             ("alertmanager", 200, "", "accepted"),
-            ("alertmanager", 200, "<html>", "refused: status 200 OK: this is no confirmation"),
+            ("alertmanager", 200, "<html>", "refused: status 200 OK: unexpected response"),
             ("pagerduty", 202, r#"{"status":"success"}"#, "accepted"),
             ("pagerduty", 200, r#"{"status":"invalid event","message":"a","errors":["b"]}"#, "refused: status 200 OK: a: b"),
         ] {

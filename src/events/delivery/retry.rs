@@ -1,4 +1,4 @@
-//! Decides when a message is tried again, and when its receiver gets the next one. Pure.
+//! Schedules retries of messages and paces requests to a receiver. Pure.
 //!
 //! Times are durations since the start of the receiver's task.
 
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 const FIRST_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
-/// A longer `Retry-After` is cut to this.
+/// A longer `Retry-After` is capped at this.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(600);
 
 /// The schedule of one message.
@@ -31,7 +31,7 @@ impl Retry {
 /// The schedule of one receiver.
 #[derive(Debug, Default)]
 pub(super) struct Pacer {
-    /// The pause between two requests that keeps to the service's rate limit.
+    /// The pause between requests that stays within the service's rate limit.
     gap: Duration,
     not_before: Duration,
     /// Consecutive attempts that did not reach the receiver.

@@ -1,4 +1,4 @@
-//! Publishes and logs how a receiver's task is doing.
+//! Publishes and logs the delivery state of a receiver.
 
 use super::{alert::Alert, error::SendError};
 use crate::{
@@ -47,7 +47,7 @@ impl Reporter {
 
     pub(super) fn recovered(&mut self) {
         if self.failures.over(&()) {
-            tracing::info!(receiver = self.receiver, "notifications no longer fail");
+            tracing::info!(receiver = self.receiver, "notifications are working again");
         }
         self.update(|delivery| delivery.problem = None);
     }

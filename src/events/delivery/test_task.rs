@@ -33,14 +33,14 @@ pub async fn send_test(sender: Sender, node: &NodeName, timeout: Duration) -> Re
 async fn fire_and_resolve(mut sender: AlertSender, alert: Alert, timeout: Duration) -> Result<(), String> {
     let update = |is_firing| [AlertUpdate { alert: alert.clone(), is_firing }];
     let fired = sender.send(&update(true), timeout).await;
-    // After a timeout or a server error the alert may be open all the same.
+    // After a timeout or a server error, the alert may have been opened anyway.
     if let Err(error @ (SendError::Unreachable(_) | SendError::Refused(_))) = fired {
         return Err(error.to_string());
     }
     let mut attempts = 1;
     while let Err(error) = sender.send(&update(false), timeout).await {
         if attempts == RESOLVE_ATTEMPTS {
-            return Err(format!("{error}; the test alert {} may still be open: resolve it by hand", alert.key()));
+            return Err(format!("{error}; the test alert {} may still be open: resolve it manually", alert.key()));
         }
         let wait = if let SendError::Temporary(_, wait) = error { wait } else { Duration::ZERO };
         sleep(wait.clamp(RESOLVE_PAUSE, MAX_RESOLVE_PAUSE)).await;

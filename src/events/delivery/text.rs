@@ -1,13 +1,13 @@
-//! Shapes the text of messages. Pure.
+//! Formats the text of messages. Pure.
 
-/// One line that names the subject, for receivers that show the text alone.
+/// Returns one line that names the subject, for receivers that show only the text.
 pub(super) fn headline(subject: &str, text: &str) -> String {
     let names_it = text.split(' ').take(2).any(|word| word.trim_end_matches(':') == subject);
     let line = if names_it { text.to_owned() } else { format!("{subject}: {text}") };
     line.replace(char::is_control, " ")
 }
 
-/// At most `max_bytes` of the text, with an ellipsis if it was longer.
+/// Truncates `text` to `max_bytes`, ending it with an ellipsis.
 pub(super) fn clipped(text: &str, max_bytes: usize) -> String {
     if text.len() <= max_bytes {
         return text.to_owned();

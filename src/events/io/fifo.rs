@@ -1,4 +1,4 @@
-//! A named pipe to which lines are written while somebody reads it, and which nobody who writes waits for.
+//! Writes lines to a named pipe without blocking when it has no reader.
 
 use rustix::{
     fs::{CWD, Mode, mkfifoat},
@@ -10,19 +10,19 @@ use tokio::{
     net::unix::pipe::{OpenOptions, Sender},
 };
 
-/// The writing end, with somebody at the other one.
+/// The write end of a FIFO that has a reader.
 #[derive(Debug)]
 pub struct Fifo(Sender);
 
 impl Fifo {
-    /// Opens it, and makes it if it is not there; `None`: nobody reads it.
+    /// Opens the FIFO, creating it if needed. Returns `None` if it has no reader.
     ///
     /// # Errors
-    /// The file system's, or that it is something else than a named pipe.
+    /// A file system error, or the path is not a FIFO.
     pub fn open(path: &Path) -> io::Result<Option<Self>> {
         match OpenOptions::new().open_sender(path) {
             Ok(sender) => Ok(Some(Self(sender))),
-            // fifo(7)
+            // No reader; see fifo(7).
             Err(error) if error.raw_os_error() == Some(libc::ENXIO) => Ok(None),
             Err(error) if error.kind() == io::ErrorKind::NotFound => match mkfifoat(CWD, path, Mode::RUSR | Mode::WUSR) {
                 Ok(()) | Err(Errno::EXIST) => Ok(None),
@@ -32,15 +32,16 @@ impl Fifo {
         }
     }
 
-    /// Writes a line, once there is room for all of it. Cancel-safe: it was written, or not begun.
+    /// Writes a line once the pipe has room for all of it. Cancel-safe: the line is written whole
+    /// or not at all.
     ///
     /// # Errors
-    /// Nobody reads it any more.
+    /// The reader has closed the pipe.
     pub async fn write(&self, line: &str) -> io::Result<()> {
         let line = format!("{line}\n");
         loop {
             self.0.writable().await?;
-            // So few bytes are written at once or not at all (`PIPE_BUF` in pipe(7)).
+            // Writes of up to `PIPE_BUF` bytes are atomic; see pipe(7).
             match self.0.try_write(line.as_bytes()) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 written => return written.map(drop),
@@ -48,9 +49,9 @@ impl Fifo {
         }
     }
 
-    /// Returns when nobody reads it any more. Cancel-safe.
+    /// Completes when the reader closes the pipe. Cancel-safe.
     pub async fn left(&self) {
-        // An error of the runtime is no reason to go on.
+        // Treat a runtime error as a closed pipe.
         let _ = self.0.ready(Interest::ERROR).await;
     }
 }
@@ -62,11 +63,11 @@ mod tests {
     use std::io::{BufRead, BufReader};
 
     #[tokio::test]
-    async fn lines_reach_whoever_reads_and_nobody_waits_for_who_does_not() {
+    async fn lines_reach_a_reader_and_open_never_blocks() {
         let dir = Scratch::new();
         let path = dir.path().join("moves");
-        assert!(Fifo::open(&path).unwrap().is_none(), "it is made");
-        assert!(Fifo::open(&path).unwrap().is_none(), "nobody reads it");
+        assert!(Fifo::open(&path).unwrap().is_none(), "the FIFO is created");
+        assert!(Fifo::open(&path).unwrap().is_none(), "it has no reader");
         let reader = OpenOptions::new().open_receiver(&path).unwrap();
         let fifo = Fifo::open(&path).unwrap().unwrap();
         fifo.write("one").await.unwrap();
@@ -78,6 +79,6 @@ mod tests {
         assert!(fifo.write("three").await.is_err());
         let file = dir.path().join("file");
         std::fs::write(&file, "").unwrap();
-        assert!(Fifo::open(&file).is_err(), "it is no pipe");
+        assert!(Fifo::open(&file).is_err(), "it is not a FIFO");
     }
 }

@@ -1,4 +1,4 @@
-//! What the room does with files.
+//! File and FIFO I/O for events.
 
 pub mod fifo;
 pub mod record_file;

@@ -1,4 +1,5 @@
-//! A node's record of events on its disk: two files, one event a line, so that a restart loses none and a power cut the last ones at most.
+//! Stores a node's event record in two files, one JSON event per line. A restart loses no events; a
+//! power cut loses only the latest.
 
 use crate::{
     base::{errors::with_sources, io::durable},
@@ -23,19 +24,19 @@ use tokio::sync::watch;
 const NEWER: &str = "events.jsonl";
 /// The older half.
 const OLDER: &str = "events.old.jsonl";
-/// Longest file that is read: one that is longer is none of ours.
+/// A larger file cannot be ours, and is not read.
 const MAX_BYTES: u64 = 2 * HALF_BYTES as u64;
 
-/// This node's record of events. Clones are handles to the same.
+/// A shared handle to this node's event record.
 #[derive(Clone)]
 pub struct EventLog(Arc<Inner>);
 
 struct Inner {
     data_dir: PathBuf,
-    /// The first line of each file: whose events they are.
+    /// The first line of each file, which names the cluster.
     head: String,
     state: Mutex<State>,
-    /// How many events were taken in since the start.
+    /// Number of events added since startup.
     count: watch::Sender<u64>,
 }
 
@@ -48,7 +49,8 @@ struct State {
 }
 
 impl EventLog {
-    /// Reads what the disk has of this cluster. What cannot be read is logged and left out: no node is kept from its work by that.
+    /// Loads this cluster's events from disk. Unreadable files are logged and skipped, so that they
+    /// never stop a node from starting.
     pub fn open(data_dir: &Path, cluster_id: &str) -> Self {
         let head = format!("{{\"cluster\":\"{cluster_id}\"}}\n");
         let [older, newer] = [OLDER, NEWER].map(|name| read(&data_dir.join(name), &head));
@@ -56,29 +58,29 @@ impl EventLog {
         Self(Arc::new(Inner { data_dir: data_dir.to_owned(), head, state: Mutex::new(state), count: watch::channel(0).0 }))
     }
 
-    /// Writes an event down, if it is new.
+    /// Records an event unless it is a duplicate.
     pub fn add(&self, event: Event) {
         let mut state = self.state();
         let State { record, file, failing } = &mut *state;
         let Some(writing) = record.add(event) else { return };
         if let Err(error) = self.write(file, &writing) {
-            // It is opened anew for the next one.
+            // Reopen the file for the next event.
             *file = None;
             if let Some(times) = failing.due(&(), &error.to_string(), BootClock.now()) {
                 let path = self.0.data_dir.join(NEWER);
-                tracing::warn!(error = %with_sources(&error), path = %path.display(), times, "cannot write events down, they last until the next restart");
+                tracing::warn!(error = %with_sources(&error), path = %path.display(), times, "cannot write events to disk; they are kept only until the next restart");
             }
         }
         drop(state);
         self.0.count.send_modify(|count| *count += 1);
     }
 
-    /// The events that are asked for, in the order of time.
+    /// Returns the matching events in time order.
     pub fn since(&self, query: EventQuery) -> Vec<Event> {
         self.state().record.since(query)
     }
 
-    /// Changes whenever an event was taken in.
+    /// Returns a watch that changes whenever an event is added.
     pub fn count(&self) -> watch::Receiver<u64> {
         self.0.count.subscribe()
     }
@@ -108,26 +110,27 @@ impl EventLog {
         let is_ours = fs::read(path).is_ok_and(|content| content.starts_with(self.0.head.as_bytes()));
         if !is_ours {
             durable::if_there(fs::remove_file(path))?;
-            // It is a half of the same cluster's record as the other one, or of none.
+            // The older half must belong to the same cluster.
             let older = self.0.data_dir.join(OLDER);
             if !fs::read(&older).is_ok_and(|content| content.starts_with(self.0.head.as_bytes())) {
                 durable::if_there(fs::remove_file(older))?;
             }
         }
         let mut file = OpenOptions::new().append(true).create(true).mode(0o600).open(path)?;
-        // After a write that was torn, the next event begins a line of its own.
+        // Start a new line, in case the last write was torn.
         file.write_all(if is_ours { b"\n" } else { self.0.head.as_bytes() })?;
         Ok(file)
     }
 }
 
-/// The events of a file that begins with `head`. A line that is no event is left out: the last one may be torn.
+/// Reads the events of a file that starts with `header`. Skips invalid lines, since the last may be
+/// torn.
 fn read(path: &Path, head: &str) -> Vec<Event> {
     let text = match durable::read(path, MAX_BYTES) {
         Ok(None) => return Vec::new(),
         Ok(Some(bytes)) => String::from_utf8_lossy(&bytes).into_owned(),
         Err(error) => {
-            tracing::warn!(error = %with_sources(&error), "events of the past cannot be read, going on without them");
+            tracing::warn!(error = %with_sources(&error), "cannot read past events; continuing without them");
             return Vec::new();
         }
     };
@@ -135,10 +138,10 @@ fn read(path: &Path, head: &str) -> Vec<Event> {
     lines.lines().filter_map(|line| serde_json::from_str(line).ok()).collect()
 }
 
-/// Removes the record, for a node that leaves its cluster.
+/// Deletes the record when the node leaves its cluster.
 ///
 /// # Errors
-/// What the file system says.
+/// A file cannot be removed.
 pub fn forget(data_dir: &Path) -> Result<(), durable::FileFault> {
     [NEWER, OLDER].into_iter().try_for_each(|name| durable::remove(&data_dir.join(name)))
 }
@@ -155,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn events_survive_a_restart_and_a_torn_line_costs_itself_alone() {
+    fn restart_keeps_all_but_a_torn_line() {
         let dir = Scratch::new();
         let log = EventLog::open(dir.path(), "blue");
         log.add(event(1));
@@ -171,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn events_of_another_cluster_are_none_of_this_one() {
+    fn another_clusters_events_are_ignored() {
         let dir = Scratch::new();
         EventLog::open(dir.path(), "blue").add(event(1));
         let log = EventLog::open(dir.path(), "red");
@@ -183,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn the_disk_holds_two_halves_and_what_is_in_memory() {
+    fn disk_matches_memory_after_rotation() {
         let dir = Scratch::new();
         let log = EventLog::open(dir.path(), "blue");
         (1..3000).for_each(|n| log.add(event(n)));
@@ -193,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_disk_events_are_kept_in_memory() {
+    fn events_stay_in_memory_without_a_disk() {
         let dir = Scratch::new();
         let log = EventLog::open(&dir.path().join("nothing here"), "blue");
         log.add(event(1));

@@ -1,23 +1,23 @@
-//! Tracks the compound commands of a script, to tell under which condition a command runs.
+//! Tracks a script's compound commands, to determine the condition under which a command runs.
 
 use std::rc::Rc;
 
 /// The condition under which a command runs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Branch {
-    /// None: it is at the top level.
+    /// At the top level.
     Always,
-    /// It is inside an `if`, a loop, a function or `start)`, and is assumed to run.
+    /// Inside an `if`, a loop, a function or `start)`. Assumed to run.
     Maybe,
-    /// It is in the `case` arm or function of an init script's action other than `start`.
+    /// In the `case` arm or function of an init script action other than `start`.
     Action(Rc<str>),
-    /// It is in another `case` arm.
+    /// In any other `case` arm.
     Arm(Rc<str>),
 }
 
 /// Actions of init scripts, as parts of labels such as `force-reload` and `do_stop`.
 const ACTIONS: [&str; 7] = ["stop", "restart", "condrestart", "reload", "status", "save", "usage"];
-/// No script that a person wrote is nested deeper.
+/// Deeper than any hand-written script.
 const MAX_DEPTH: usize = 100;
 
 struct Block {
@@ -26,7 +26,7 @@ struct Block {
     is_case: bool,
 }
 
-/// The blocks that are open.
+/// The stack of open blocks.
 #[derive(Default)]
 pub(super) struct Blocks {
     open: Vec<Block>,
@@ -38,7 +38,7 @@ pub(super) struct Blocks {
 }
 
 impl Blocks {
-    /// Follows a reserved word at the start of a command.
+    /// Handles a reserved word at the start of a command.
     pub(super) fn keyword(&mut self, word: &str) {
         match word {
             "if" | "while" | "until" | "for" | "select" => self.push(Branch::Maybe, false),
@@ -62,7 +62,7 @@ impl Blocks {
         }
     }
 
-    /// Follows `;;`.
+    /// Handles `;;`.
     pub(super) fn end_arm(&mut self) {
         self.expects_pattern = self.open.last().is_some_and(|block| block.is_case);
     }

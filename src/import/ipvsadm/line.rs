@@ -1,4 +1,4 @@
-//! One command of ipvsadm's: its options, and what they mean.
+//! Interprets one ipvsadm command.
 
 use super::{options::Options, program};
 use crate::{
@@ -15,16 +15,15 @@ use std::{
     time::Duration,
 };
 
-/// What names mean on this machine.
+/// Resolves port and host names.
 #[derive(Clone, Copy)]
 pub struct Names<'a> {
-    /// What ports are called.
     pub ports: &'a PortNames,
-    /// The addresses of a host; none if nobody knows it.
+    /// Returns a host's addresses, or none if it is unknown.
     pub host: &'a dyn Fn(&str) -> Vec<IpAddr>,
 }
 
-/// A rule.
+/// A rule that a command adds.
 pub(super) enum Addition {
     /// `-A`
     Service(ServiceKey, ServiceOptions),
@@ -43,34 +42,35 @@ pub(super) enum Removal {
     Dest(ServiceKey, DestKey),
 }
 
-/// A command.
+/// The meaning of one command.
 pub(super) enum Line {
     Add(Addition),
     Remove(Removal),
-    /// For how long idle connections are kept, in seconds, as in [`TIMEOUTS`](crate::model::ipvs::TIMEOUTS); 0: as long as before.
+    /// Idle timeouts in seconds, in the order of [`TIMEOUTS`](crate::model::ipvs::TIMEOUTS). 0
+    /// leaves a timeout unchanged.
     Timeouts(Vec<u32>),
-    /// Directors tell each other of connections.
+    /// `--start-daemon`
     Synchronise(ConnectionSync),
-    /// Something else, in a few words.
+    /// Any other command, with a short description.
     Other(String),
 }
 
-/// Where it is not given (`ipvsadm -p`).
+/// The default of `ipvsadm -p`.
 const DEFAULT_TIMEOUT_S: u64 = 300;
 
-/// What a command has that sets something of IPVS itself.
+/// The options of commands that change global IPVS settings.
 #[derive(Parser, Debug)]
 #[command(no_binary_name = true, disable_help_flag = true, disable_version_flag = true)]
 struct Settings {
-    /// TCP, TCP after a FIN, UDP; at most 31 days.
+    /// TCP, TCP after FIN and UDP timeouts, at most 31 days each.
     #[arg(long, num_args = 3, value_parser = clap::value_parser!(u32).range(..=31 * 86_400), conflicts_with = "start_daemon")]
     set: Option<Vec<u32>>,
-    /// On a director of the cluster there are both.
+    /// Either value is accepted, since every director runs both daemons.
     #[arg(long, value_parser = ["master", "backup"])]
     start_daemon: Option<String>,
     #[arg(long, value_parser = crate::config::value::interface)]
     mcast_interface: Option<String>,
-    /// 0 stands for any, and is what it is where it is not given.
+    /// 0, the default, matches any ID.
     #[arg(long, default_value_t = 0)]
     syncid: u8,
     #[arg(long)]
@@ -83,10 +83,10 @@ struct Settings {
     mcast_ttl: Option<u8>,
 }
 
-/// Reads a command: `ipvsadm` with its options, or these alone as in a file for `ipvsadm -R`.
+/// Parses a command: `ipvsadm` with options, or only the options as in a file for `ipvsadm -R`.
 pub(super) fn read(words: &[String], names: &Names<'_>) -> Result<Line, String> {
     understand(words, names).map_err(|why| match words.iter().find_map(|word| Suspect::find(word)) {
-        Some((_, suspect)) => format!("this line has {suspect}"),
+        Some((_, suspect)) => format!("this line contains {suspect}"),
         None => why,
     })
 }
@@ -95,13 +95,13 @@ fn understand(words: &[String], names: &Names<'_>) -> Result<Line, String> {
     let first = words.first().map_or("", String::as_str);
     let is_script = !first.starts_with('-');
     if is_script && program::restores(words) {
-        return Err("this reads its rules from elsewhere: give that file to `lvs-agent ipvs restore`".to_owned());
+        return Err("this command reads its rules from another file: pass that file to `lvs-agent ipvs restore`".to_owned());
     }
     if is_script && !program::is(first, "ipvsadm") {
         if program::hides_rule(words.iter().map(String::as_str)) {
-            return Err(format!("the rule after `{first:.80}` cannot be read: write it as a plain ipvsadm command. {RUN_IT}"));
+            return Err(format!("cannot parse the rule after `{first:.80}`: write it as a plain ipvsadm command. {RUN_IT}"));
         }
-        return Ok(Line::Other(format!("`{first:.80}` is no part of a table of ipvsadm")));
+        return Ok(Line::Other(format!("`{first:.80}` is not an ipvsadm rule")));
     }
     let words = &words[usize::from(is_script)..];
     let unknown = words.iter().find(|word| word.contains(['$', '`']));
@@ -109,28 +109,28 @@ fn understand(words: &[String], names: &Names<'_>) -> Result<Line, String> {
     let is_setting = |word: &&String| SETTINGS.contains(&word.split('=').next().unwrap_or_default());
     match (options.command(), unknown) {
         (None, _) if let Some(setting) = words.iter().find(is_setting) => match unknown {
-            // The table is whole without it.
+            // The table is complete without this setting.
             Some(word) => {
-                Ok(Line::Other(format!("`ipvsadm {setting}`, since only the script's run would tell what `{word}` is")))
+                Ok(Line::Other(format!("`ipvsadm {setting}`, because the value of `{word}` is unknown without running the script")))
             }
             None => settings(words),
         },
         (Some("clear"), _) => Ok(Line::Remove(Removal::All)),
-        // Scripts tidy up before they begin, and when they are told to stop.
+        // Scripts often delete rules before adding them, and in their `stop` action.
         (Some("delete-service" | "delete-server"), _) if is_script => {
-            let unread = || Line::Other("a removal that cannot be read: what the script adds counts".to_owned());
+            let unread = || Line::Other("a removal that cannot be parsed; only the script's additions are used".to_owned());
             Ok(removal(&options, names).map_or_else(|_| unread(), Line::Remove))
         }
         (Some("delete-service" | "delete-server" | "edit-service" | "edit-server" | "restore"), _) => Err(ONLY_ADDED.to_owned()),
         (None | Some("add-service" | "add-server"), Some(word)) => Err(format!(
-            "`{word:.80}`: no line before this one gives that variable a value that can be told without running the script: set it to a plain value. {RUN_IT}"
+            "`{word:.80}`: the variable's value is unknown without running the script: set it to a literal value on an earlier line. {RUN_IT}"
         )),
         (None | Some("add-service" | "add-server"), None) if let Some(fault) = &options.fault => Err(fault.clone()),
         (Some("add-service" | "add-server"), None) => addition(&options, names).map(Line::Add),
         (None, None) if words.len() > 1 => Err(ONLY_ADDED.to_owned()),
         (None | Some(_), _) => {
             let command = words.first().map_or("", String::as_str);
-            Ok(Line::Other(format!("`{}` says nothing of what a table has", ["ipvsadm", command].join(" ").trim_end())))
+            Ok(Line::Other(format!("`{}` does not change the table", ["ipvsadm", command].join(" ").trim_end())))
         }
     }
 }
@@ -138,7 +138,7 @@ fn understand(words: &[String], names: &Names<'_>) -> Result<Line, String> {
 fn service_key(options: &Options<'_>, names: &Names<'_>) -> Result<ServiceKey, String> {
     let by_address = ["tcp-service", "udp-service", "sctp-service"].map(|name| options.text(name));
     let key = named_service(by_address, (options.number("fwmark-service")?, options.has("ipv6")), names)?;
-    key.ok_or_else(|| "which service? Say -t, -u, --sctp-service or -f".to_owned())
+    key.ok_or_else(|| "no service given: use -t, -u, --sctp-service or -f".to_owned())
 }
 
 fn addition(options: &Options<'_>, names: &Names<'_>) -> Result<Addition, String> {
@@ -147,7 +147,7 @@ fn addition(options: &Options<'_>, names: &Names<'_>) -> Result<Addition, String
         return destination(options, &key, names).map(|(dest, to)| Addition::Dest(key, dest, to));
     }
     if options.has("real-server") {
-        return Err("-A adds a service and takes no -r: a server is added by -a".to_owned());
+        return Err("-A adds a service and takes no -r: use -a to add a server".to_owned());
     }
     Ok(Addition::Service(key, service_options(options, &key)?))
 }
@@ -169,7 +169,7 @@ fn settings(words: &[String]) -> Result<Line, String> {
     let default = read.mcast_group.map_or_else(ConnectionSync::default, ConnectionSync::in_group);
     Ok(Line::Synchronise(ConnectionSync {
         interface: read.mcast_interface,
-        // Directors of one cluster have a number of their own.
+        // A cluster needs a specific sync ID.
         id: if read.syncid == 0 { default.id } else { read.syncid },
         group: default.group,
         port: read.mcast_port.unwrap_or(default.port),
@@ -179,19 +179,20 @@ fn settings(words: &[String]) -> Result<Line, String> {
 }
 
 const SETTINGS: [&str; 2] = ["--set", "--start-daemon"];
-const ONLY_ADDED: &str = "only lines that add a service (-A) or a server (-a) describe a table";
-const RUN_IT: &str = "Or run the script, and restore what `ipvsadm -S -n` writes then";
+const ONLY_ADDED: &str = "only commands that add a service (-A) or a server (-a) are supported";
+const RUN_IT: &str = "Alternatively, run the script and restore the output of `ipvsadm -S -n`";
 
-/// The first line of clap's own words, which names the option.
+/// Returns the first line of clap's message, which names the option.
 fn explain(error: &clap::Error) -> String {
     let text = error.to_string();
     text.lines().next().unwrap_or_default().trim_start_matches("error: ").to_owned()
 }
 
-/// The service that a command names: by one of `-t`, `-u` and `--sctp-service`, in this order, or by `-f`, with `-6` or without. `None`: it names none.
+/// Returns the service selected by `-t`, `-u`, `--sctp-service` (in that order) or `-f` with an
+/// optional `-6`, or `None` if there is none.
 ///
 /// # Errors
-/// Says what of it is no address, port or mark.
+/// The address, port or mark is invalid.
 pub fn named_service(
     by_address: [Option<&str>; 3],
     (mark, ipv6): (Option<u32>, bool),
@@ -203,12 +204,12 @@ pub fn named_service(
         return Ok(Some(ServiceKey::Address { protocol, address, port: port.unwrap_or(0) }));
     }
     match mark {
-        Some(0) => Err("a firewall mark is a number greater than 0".to_owned()),
+        Some(0) => Err("a firewall mark must be greater than 0".to_owned()),
         mark => Ok(mark.map(|mark| ServiceKey::Mark { mark, family: if ipv6 { Family::V6 } else { Family::V4 } })),
     }
 }
 
-/// `ADDRESS`, `ADDRESS:PORT` or `[ADDRESS]:PORT`, each by number or name.
+/// Parses `ADDRESS`, `ADDRESS:PORT` or `[ADDRESS]:PORT`. Each part may be a name.
 fn endpoint(text: &str, protocol: Protocol, names: &Names<'_>) -> Result<(IpAddr, Option<u16>), String> {
     if let Ok(both) = text.parse::<SocketAddrV4>() {
         return Ok(((*both.ip()).into(), Some(both.port())));
@@ -219,14 +220,14 @@ fn endpoint(text: &str, protocol: Protocol, names: &Names<'_>) -> Result<(IpAddr
         Err(_) => text.rsplit_once(':').unwrap_or((text, "0")),
     };
     let address = whole(host).ok().or_else(|| address_of(host, names)).ok_or_else(|| {
-        format!("`{host}` is no address, and this machine finds none for that name: `ipvsadm -S -n` writes addresses")
+        format!("`{host}` is not an address and cannot be resolved: use `ipvsadm -S -n`, which prints addresses")
     })?;
     let named = || names.ports.port(&protocol.to_string(), port);
     let port = port.parse::<u16>().ok().or_else(named);
     port.map(|port| (address, Some(port))).ok_or_else(|| format!("`{text}`: no such {protocol} port in /etc/services"))
 }
 
-/// Names of IPv6 stand in brackets, as addresses do. Of several addresses the first counts, as for ipvsadm.
+/// Resolves a host name, to IPv6 if it is in brackets. As in ipvsadm, the first address is used.
 fn address_of(host: &str, names: &Names<'_>) -> Option<IpAddr> {
     let name = host.trim_matches(['[', ']']);
     (names.host)(name).into_iter().find(|address| address.is_ipv6() == host.starts_with('['))
@@ -235,25 +236,25 @@ fn address_of(host: &str, names: &Names<'_>) -> Option<IpAddr> {
 fn service_options(options: &Options<'_>, key: &ServiceKey) -> Result<ServiceOptions, String> {
     let name = options.text("scheduler").unwrap_or("wlc");
     let scheduler =
-        Scheduler::of_kernel(&name.to_ascii_lowercase()).ok_or_else(|| format!("`{name}` is no name of a scheduler"))?;
+        Scheduler::of_kernel(&name.to_ascii_lowercase()).ok_or_else(|| format!("`{name}` is not a valid scheduler name"))?;
     let mut flags = SchedulerFlags::default();
     for flag in options.text("sched-flags").into_iter().flat_map(|flags| flags.split(',')) {
         flags = flags | SchedulerFlags::one(flag, &scheduler)?;
     }
     let read = ServiceOptions::plain(&scheduler, key.family()).with_flags(flags, options.has("ops"));
     let engine = match options.text("pe") {
-        Some(name) => Some(PersistenceEngine::of_kernel(name).ok_or_else(|| format!("`{name}` is no persistence engine"))?),
+        Some(name) => Some(PersistenceEngine::of_kernel(name).ok_or_else(|| format!("`{name}` is not a persistence engine"))?),
         None => None,
     };
     if !options.has("persistent") {
-        return if engine.is_none() { Ok(read) } else { Err("--pe wants -p".to_owned()) };
+        return if engine.is_none() { Ok(read) } else { Err("--pe requires -p".to_owned()) };
     }
     let (ipv4_prefix, ipv6_prefix) = match (options.text("netmask"), key.family()) {
         (None, _) => (32, 128),
         (Some(mask), Family::V4) => (prefix_of(mask)?, 128),
         (Some(mask), Family::V6) => {
             let prefix = mask.parse().ok().filter(|prefix| (1..=128).contains(prefix));
-            (32, prefix.ok_or_else(|| format!("`{mask}` is no prefix length from 1 to 128"))?)
+            (32, prefix.ok_or_else(|| format!("`{mask}` is not a prefix length from 1 to 128"))?)
         }
     };
     let timeout = Duration::from_secs(options.number("persistent")?.unwrap_or(DEFAULT_TIMEOUT_S));
@@ -261,16 +262,16 @@ fn service_options(options: &Options<'_>, key: &ServiceKey) -> Result<ServiceOpt
 }
 
 fn prefix_of(mask: &str) -> Result<u8, String> {
-    let bits = mask.parse::<std::net::Ipv4Addr>().map_err(|_| format!("`{mask}` is no netmask like 255.255.255.0"))?.to_bits();
+    let bits = mask.parse::<std::net::Ipv4Addr>().map_err(|_| format!("`{mask}` is not a netmask such as 255.255.255.0"))?.to_bits();
     let prefix = bits.leading_ones();
     if prefix == 0 || bits.count_ones() != prefix {
-        return Err(format!("`{mask}` is no netmask of one network"));
+        return Err(format!("`{mask}` is not a contiguous netmask"));
     }
     u8::try_from(prefix).map_err(|error| error.to_string())
 }
 
 fn real_server(options: &Options<'_>, key: &ServiceKey, names: &Names<'_>) -> Result<(IpAddr, Option<u16>), String> {
-    let text = options.text("real-server").ok_or("-a wants a real server: -r ADDRESS:PORT")?;
+    let text = options.text("real-server").ok_or("-a requires a real server: -r ADDRESS:PORT")?;
     let protocol = if let ServiceKey::Address { protocol, .. } = key { *protocol } else { Protocol::Tcp };
     endpoint(text, protocol, names)
 }
@@ -282,7 +283,7 @@ fn destination(options: &Options<'_>, key: &ServiceKey, names: &Names<'_>) -> Re
         (_, true) => ForwardMethod::Tun(tunnel(options)?),
         _ => ForwardMethod::Dr,
     };
-    // Only address translation changes a port, and ipvsadm puts the service's in place of another one.
+    // Only NAT can change the port. For other methods, ipvsadm substitutes the service's port.
     let port = port.filter(|_| forward == ForwardMethod::Nat).unwrap_or(key.port());
     let thresholds =
         Thresholds { upper: options.number("u-threshold")?.unwrap_or(0), lower: options.number("l-threshold")?.unwrap_or(0) };
@@ -300,9 +301,9 @@ fn tunnel(options: &Options<'_>) -> Result<Tunnel, String> {
         "ipip" => Ok(Tunnel::Ipip),
         "gre" => Ok(Tunnel::Gre(checksum)),
         "gue" => Ok(Tunnel::Gue {
-            port: options.number("tun-port")?.filter(|port| *port > 0).ok_or("--tun-type gue wants --tun-port")?,
+            port: options.number("tun-port")?.filter(|port| *port > 0).ok_or("--tun-type gue requires --tun-port")?,
             checksum,
         }),
-        other => Err(format!("`{other}` is no type of tunnel: ipip, gre and gue are")),
+        other => Err(format!("`{other}` is not a tunnel type: use ipip, gre or gue")),
     }
 }

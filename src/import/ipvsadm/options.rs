@@ -1,6 +1,6 @@
 //! Splits the words of an ipvsadm command into options, as ipvsadm(8) does.
 //!
-//! clap would do, but takes ten times as long as everything else on a table of 100,000 lines.
+//! clap is too slow: on 100,000 lines it takes ten times as long as the rest of the import.
 
 use std::str::FromStr;
 
@@ -12,7 +12,7 @@ enum Takes {
     OptionalNumber,
 }
 
-/// An option's letters, its long name, its value, and the group of options that exclude each other.
+/// An option's short letters, long name, kind of value and mutually exclusive group.
 type Spec = (&'static str, &'static str, Takes, &'static str);
 
 const SPECS: [Spec; 38] = [
@@ -56,11 +56,11 @@ const SPECS: [Spec; 38] = [
     ("v", "version", Takes::Nothing, "command"),
 ];
 
-/// The options of one command, which are looked up by their long names.
+/// The options of one command, looked up by long name.
 #[derive(Default)]
 pub(super) struct Options<'w> {
     given: Vec<(&'static Spec, Option<&'w str>)>,
-    /// The first word that is wrong. It does not matter in a command that only shows something.
+    /// The first parse error. It is ignored for commands that only display something.
     pub(super) fault: Option<String>,
 }
 
@@ -110,7 +110,7 @@ impl<'w> Options<'w> {
         Ok(())
     }
 
-    /// The long name of the option that says what to do.
+    /// Returns the long name of the command option, such as `add-service`.
     pub(super) fn command(&self) -> Option<&'static str> {
         self.given.iter().find(|((.., group), _)| *group == "command").map(|((_, name, ..), _)| *name)
     }

@@ -1,15 +1,15 @@
-//! Recognises the programs that a script runs, and what those other than ipvsadm reveal.
+//! Recognises the programs that a script runs, and extracts hints from those other than ipvsadm.
 
 use crate::{base::text::characters::Suspect, config::value};
 use std::net::IpAddr;
 
-/// Whether a word runs `program`. A script may have its path in a variable that was set elsewhere.
+/// Returns true if `word` runs `program`, by name, by path or through a variable of that name.
 pub(super) fn is(word: &str, program: &str) -> bool {
     let name = word.trim_matches(['$', '{', '}']).rsplit('/').next();
     name.is_some_and(|name| name.eq_ignore_ascii_case(program))
 }
 
-/// Whether a command reads rules from its standard input.
+/// Returns true if a command reads rules from standard input.
 pub(super) fn restores(words: &[String]) -> bool {
     match words {
         [program, option, ..] if matches!(option.as_str(), "-R" | "--restore") => is(program, "ipvsadm"),
@@ -18,7 +18,7 @@ pub(super) fn restores(words: &[String]) -> bool {
     }
 }
 
-/// The text that `echo` prints, or `printf` without a conversion.
+/// Returns the output of `echo`, or of `printf` without conversions.
 pub(super) fn printed(words: &[String]) -> Option<String> {
     let (program, arguments) = words.split_first()?;
     let is_plain = is(program, "echo") || (is(program, "printf") && !arguments.iter().any(|word| word.contains('%')));
@@ -26,7 +26,8 @@ pub(super) fn printed(words: &[String]) -> Option<String> {
     is_plain.then(|| text.collect::<Vec<_>>().join(" ").replace("\\n", "\n"))
 }
 
-/// Whether a text that is not read as a command of ipvsadm seems to add a service or a server.
+/// Returns true if text that is not parsed as an ipvsadm command appears to add a service or
+/// server.
 pub(super) fn hides_rule<'t>(texts: impl IntoIterator<Item = &'t str>) -> bool {
     let (mut names_ipvsadm, mut adds, mut has_detail, mut names_service) = (false, false, false, false);
     let mut previous = "";
@@ -57,7 +58,7 @@ fn after<'w>(words: &'w [String], options: &[&str]) -> Option<&'w str> {
     words.iter().skip_while(|word| !options.contains(&word.as_str())).nth(1).map(String::as_str)
 }
 
-/// The firewall mark that packets to an address get, if this is a command of iptables(8) that gives them one.
+/// For an iptables(8) command that marks packets to an address, returns the mark and the address.
 pub(super) fn marked(words: &[String]) -> Option<(u32, IpAddr)> {
     let mark = after(words, &["--set-mark", "--set-xmark"])?;
     let mark = mark.split_once('/').map_or(mark, |(mark, _)| mark);
@@ -65,7 +66,7 @@ pub(super) fn marked(words: &[String]) -> Option<(u32, IpAddr)> {
     Some((mark.ok()?, value::ip_address(after(words, &["-d", "--dst", "--destination"])?).ok()?))
 }
 
-/// The address that `ifconfig` or `ip address add` configures, and its interface without an alias.
+/// For `ifconfig` or `ip address add`, returns the address and its interface without any alias.
 pub(super) fn placed(words: &[String]) -> Option<(IpAddr, String)> {
     let (program, arguments) = words.split_first()?;
     let has = |wanted: &[&str]| arguments.iter().any(|word| wanted.contains(&word.as_str()));

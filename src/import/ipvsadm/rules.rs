@@ -1,4 +1,4 @@
-//! From a table of IPVS to a rule set that gives a director the same table.
+//! Converts an IPVS table to a rule set that produces the same table on a director.
 
 use super::Read;
 use crate::{
@@ -14,22 +14,24 @@ use std::{
     net::IpAddr,
 };
 
-/// What a table does not say.
+/// Information that an IPVS table lacks.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Origin {
-    /// The interface of the directors that has the virtual addresses. `None`: the one on which a
-    /// script configures each, else `eth0`.
+    /// The directors' interface for the VIPs. If `None`, the one that the script uses, or `eth0`.
     pub interface: Option<String>,
-    /// Virtual addresses beyond those that services name: those of services by mark.
+    /// Additional VIPs, for firewall-mark services.
     pub vips: BTreeSet<IpAddr>,
-    /// Most addresses of one VIP group.
+    /// Maximum number of addresses per VIP group.
     pub group_size: usize,
 }
 
-/// The rule set. Virtual addresses move together, as many as a group may have; servers count as agentless, since nothing is known of agents.
+/// Builds the rule set, with the VIPs in as few groups as possible.
+///
+/// Servers are agentless: the input says nothing about agents, and a server that waited for its
+/// agent's report would get no traffic after the `apply`.
 ///
 /// # Errors
-/// What a rule set cannot say, one line each.
+/// Everything that a rule set cannot express, one line each.
 pub fn rules(Read { table, settings, interfaces, .. }: &Read, origin: &Origin) -> Result<RuleSet, Vec<String>> {
     let addresses: BTreeSet<IpAddr> = table.keys().filter_map(ServiceKey::address).chain(origin.vips.iter().copied()).collect();
     let mut rules = RuleSet { ipvs: settings.clone(), ..RuleSet::default() };
@@ -75,7 +77,7 @@ fn service(key: &ServiceKey, of_kernel: &IpvsService, rules: &RuleSet, has_one_v
         }
     };
     let (Some(group), Some(vip)) = (group, vip) else {
-        return Err(format!("service {key} names no virtual address: say --vip ADDRESS, that to which its packets go"));
+        return Err(format!("service {key} has no virtual address: pass --vip ADDRESS with the destination of its packets"));
     };
     let (listener, called) = match key {
         ServiceKey::Mark { mark, family: Family::V4 } => (Listener::Mark(*mark), format!("mark-{mark}")),
@@ -112,19 +114,22 @@ fn service(key: &ServiceKey, of_kernel: &IpvsService, rules: &RuleSet, has_one_v
     })
 }
 
-/// The director itself, which other tools have in the table while no server is up, and otherwise with weight 0 or not at all. By whatever method, packets reach it as by direct
-/// routing or not at all: the kernel drops those from outside that it would translate to a loopback address (`ip_vs_nat_xmit` in net/netfilter/ipvs/ip_vs_xmit.c).
+/// Converts a loopback destination to the sorry server. Other tools add it while no server is up,
+/// and otherwise remove it or give it weight 0.
+///
+/// The method is always direct routing: the kernel drops external packets that it would NAT to a
+/// loopback address (`ip_vs_nat_xmit` in net/netfilter/ipvs/ip_vs_xmit.c).
 fn sorry_server(key: &ServiceKey, service: &IpvsService, dest: &DestKey) -> Result<RealServer, String> {
     let takes_new = |dest: &DestKey| service.dests[dest].weight > 0;
     if takes_new(dest) && service.dests.keys().any(|other| !other.address.is_loopback() && takes_new(other)) {
         return Err(format!(
-            "{dest} of {key} gets clients beside other servers: write the director's own address in its place, or give it weight 0, and it answers when no other does"
+            "{dest} of {key} gets clients alongside other servers: replace it with the director's own address, or give it weight 0 to make it the sorry server"
         ));
     }
     Ok(RealServer::sorry(dest.address, port_of(key, dest), ForwardMethod::Dr))
 }
 
-/// The port that a destination has for itself.
+/// Returns the destination's port if it differs from the service's.
 fn port_of(key: &ServiceKey, dest: &DestKey) -> Option<u16> {
     (dest.port != key.port()).then_some(dest.port)
 }
@@ -136,7 +141,7 @@ fn server(key: &ServiceKey, service: &IpvsService, dest: &DestKey) -> Result<Rea
         Forward::Masquerade => ForwardMethod::Nat,
         Forward::Tunnel(tunnel) => ForwardMethod::Tun(tunnel),
         other @ (Forward::Bypass | Forward::Other(_)) => {
-            return Err(format!("{dest} of {key}: {other} is no way of forwarding that rules have"));
+            return Err(format!("{dest} of {key}: forwarding method {other} is not supported"));
         }
     };
     let is_alone = service.dests.range(DestKey { port: 0, ..*dest }..=DestKey { port: u16::MAX, ..*dest }).nth(1).is_none();
@@ -156,7 +161,7 @@ fn server(key: &ServiceKey, service: &IpvsService, dest: &DestKey) -> Result<Rea
     })
 }
 
-/// An address as a part of a name.
+/// Formats an address for use in a name.
 fn spelt(address: IpAddr) -> String {
     match address {
         IpAddr::V4(address) => address.to_string(),
@@ -165,5 +170,5 @@ fn spelt(address: IpAddr) -> String {
 }
 
 fn name<T: std::str::FromStr<Err: std::fmt::Debug>>(text: String) -> T {
-    text.parse().expect("digits, letters, dots and hyphens are a name")
+    text.parse().expect("digits, letters, dots and hyphens form a valid name")
 }

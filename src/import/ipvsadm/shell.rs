@@ -1,5 +1,5 @@
-//! Takes a script apart into its commands, as far as those of ipvsadm need it: quotes, comments,
-//! continued lines, variables, redirections and here-documents (sh(1)).
+//! Splits a sh(1) script into commands. Supports what ipvsadm scripts need: quotes, comments, line
+//! continuations, variables, redirections and here-documents.
 
 use super::{
     blocks::{Blocks, Branch},
@@ -11,37 +11,37 @@ use std::{mem::take, ops::ControlFlow, str::Chars};
 /// One command of a script, or one line of a file for `ipvsadm -R`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Command {
-    /// The line on which it begins, from 1.
+    /// The 1-based line on which it starts.
     pub(super) line: usize,
-    /// At least one word, without its quotes. A variable that a command before has given a value is replaced by it; others stay as they are written.
+    /// At least one word, without quotes. Known variables are expanded; others are left as written.
     pub(super) words: Vec<String>,
     pub(super) branch: Branch,
 }
 
-/// The line and the reason why a script was not read to its end. `None`: the receiver had enough.
+/// The line and reason of a parse error, or `None` if the callback asked to stop.
 pub(super) type Stop = Option<(usize, &'static str)>;
 
 /// Reserved words that may come before a command, or alone.
 const KEYWORDS: [&str; 13] = ["if", "then", "elif", "else", "fi", "while", "until", "do", "done", "esac", "{", "}", "!"];
 /// Words that may come before a command or an assignment, with options of their own.
 const PREFIXES: [&str; 8] = ["time", "sudo", "exec", "export", "readonly", "local", "declare", "typeset"];
-/// Further words of a command are appended to the last one, which takes less memory.
+/// Further words are appended to the last one, to save memory.
 const MAX_WORDS: usize = 256;
 
-/// Hands each command of a text to `receive`. Rules that the script passes to `ipvsadm -R` take the
-/// place of that command.
+/// Calls `receive` for each command. Rules that the script passes to `ipvsadm -R` replace that
+/// command.
 pub(super) fn commands(text: &str, receive: &mut dyn FnMut(Command) -> ControlFlow<()>) -> Result<(), Stop> {
     let (variables, blocks) = (Variables::new(text.len()), Blocks::default());
     let mut script = Script { receive, variables, blocks, is_in_rules: false };
     script.read(text, 1)
 }
 
-/// The state that lasts from one command to the next.
+/// State that carries over between commands.
 struct Script<'r> {
     receive: &'r mut dyn FnMut(Command) -> ControlFlow<()>,
     variables: Variables,
     blocks: Blocks,
-    /// The input of `ipvsadm -R` is being read, in which that command cannot come again.
+    /// True while parsing the input of `ipvsadm -R`, which cannot nest.
     is_in_rules: bool,
 }
 
@@ -71,13 +71,13 @@ impl Script<'_> {
     }
 }
 
-/// The command that is being read.
+/// The command being parsed.
 #[derive(Default)]
 struct Partial {
     line: usize,
     words: Vec<String>,
     word: Option<String>,
-    /// The sign of the redirection that the current or next word belongs to.
+    /// The redirection operator that the current or next word belongs to.
     redirection: Option<String>,
     here_string: Option<String>,
     has_document: bool,
@@ -87,7 +87,7 @@ struct Partial {
 /// A here-document that begins after the current line.
 struct Document {
     delimiter: String,
-    /// It goes to `ipvsadm -R`.
+    /// True if it is the input of `ipvsadm -R`.
     has_rules: bool,
 }
 
@@ -96,7 +96,7 @@ struct Reader<'s, 'r, 't> {
     chars: Chars<'t>,
     line: usize,
     command: Partial,
-    /// The command before a `|`, which is held back until its reader is known.
+    /// The command before a `|`, held back until the next command is known.
     piped: Option<Command>,
     document: Option<Document>,
     /// The command follows `&&` or `||`.
@@ -133,7 +133,7 @@ impl Reader<'_, '_, '_> {
         self.command.word.get_or_insert_default()
     }
 
-    /// The character after a backslash stands for itself, but the end of a line for nothing.
+    /// Handles a backslash: it quotes the next character, or continues the line.
     fn escaped(&mut self) {
         match self.chars.next() {
             Some('\n') => self.line += 1,
@@ -143,7 +143,7 @@ impl Reader<'_, '_, '_> {
     }
 
     fn quoted(&mut self, quote: char) -> Result<(), Stop> {
-        let unclosed = Some((self.line, "the quote that begins here does not end"));
+        let unclosed = Some((self.line, "unterminated quote"));
         self.word();
         loop {
             match self.chars.next().ok_or(unclosed)? {
@@ -158,9 +158,9 @@ impl Reader<'_, '_, '_> {
         }
     }
 
-    /// Puts a variable's value in its place. Without quotes it may be several words.
+    /// Expands a variable. Without quotes, its value may split into several words.
     fn expand(&mut self, first: char, is_quoted: bool) -> Result<(), Stop> {
-        let written = self.reference(first).ok_or(Some((self.line, "the substitution that begins here does not end")))?;
+        let written = self.reference(first).ok_or(Some((self.line, "unterminated substitution")))?;
         let Some(value) = self.script.variables.expand(&written, &self.script.blocks) else {
             self.word().push_str(&written);
             self.line += written.matches('\n').count();
@@ -173,7 +173,7 @@ impl Reader<'_, '_, '_> {
         Ok(())
     }
 
-    /// A variable or a command substitution as it is written; `first` of it has been read.
+    /// Reads the rest of a variable reference or command substitution that starts with `first`.
     fn reference(&mut self, first: char) -> Option<String> {
         let mut written = String::from(first);
         let (open, close) = match self.chars.clone().next() {
@@ -200,13 +200,13 @@ impl Reader<'_, '_, '_> {
         }
     }
 
-    /// A number right before `<` or `>` is that of a file descriptor.
+    /// Handles `<` or `>`. A digit directly before it is a file descriptor.
     fn redirect(&mut self, first: char) {
         self.command.word.take_if(|word| word.len() == 1 && word.bytes().all(|byte| byte.is_ascii_digit()));
         self.end_word();
         let mut sign = String::from(first);
         sign.extend(std::iter::from_fn(|| self.next_if(|char| matches!(char, '<' | '>' | '&'))));
-        // With `<<-`, tabs before the delimiter do not count.
+        // `<<-` ignores tabs before the delimiter.
         if sign == "<<" {
             self.next_if(|char| char == '-');
         }
@@ -266,7 +266,8 @@ impl Reader<'_, '_, '_> {
         if self.script.blocks.is_too_deep() { Err(Some((self.line, "the script is nested too deeply"))) } else { Ok(()) }
     }
 
-    /// Reads a here-document as rules if it goes to `ipvsadm -R`. Otherwise a rule in it would be lost.
+    /// Parses a here-document as rules if it goes to `ipvsadm -R`. Otherwise reports any rule in
+    /// it, which would be lost.
     fn read_document(&mut self) -> Result<(), Stop> {
         let Some(Document { delimiter, has_rules }) = self.document.take() else { return Ok(()) };
         let rest = self.chars.as_str();
@@ -302,7 +303,7 @@ impl Reader<'_, '_, '_> {
                 return Ok(());
             }
         }
-        // A loop gives its variable one value after the other.
+        // A loop variable has no single value.
         if matches!(words[0].as_str(), "for" | "select") {
             self.script.blocks.keyword(&words[0]);
             self.script.variables.forget(words.get(1).map_or("", String::as_str));

@@ -4,7 +4,7 @@ use super::line::{Addition, Removal};
 use crate::kernel::{IpvsService, ServiceKey};
 use std::collections::BTreeMap;
 
-/// All services of a file with their destinations.
+/// The services of a file, with their destinations.
 pub type Table = BTreeMap<ServiceKey, IpvsService>;
 
 /// Whether the table has exactly this rule.
@@ -21,27 +21,27 @@ pub(super) fn add(table: &mut Table, addition: Addition) -> Result<(), String> {
         Addition::Service(key, options) => {
             let service = table.entry(key).or_insert_with(|| IpvsService { options: options.clone(), dests: BTreeMap::new() });
             if service.options != options {
-                return Err(format!("service {key} is there already, with other options"));
+                return Err(format!("service {key} already exists with different options"));
             }
         }
         Addition::Dest(key, dest, to) => {
-            let service = table.get_mut(&key).ok_or_else(|| format!("no line before this one adds service {key}"))?;
+            let service = table.get_mut(&key).ok_or_else(|| format!("service {key} is not added by an earlier line"))?;
             if dest.address.is_loopback()
                 && let Some(other) = service.dests.keys().find(|other| other.address.is_loopback() && **other != dest)
             {
                 return Err(format!(
-                    "{dest} is the director itself, which {key} has as {other} already: remove one of the two lines"
+                    "{dest} is the director itself, which {key} already has as {other}: remove one of the two lines"
                 ));
             }
             if *service.dests.entry(dest).or_insert(to) != to {
-                return Err(format!("destination {dest} of {key} is there already, with other options"));
+                return Err(format!("destination {dest} of {key} already exists with different options"));
             }
         }
     }
     Ok(())
 }
 
-/// Removes rules. Scripts often remove what is not there, to start afresh.
+/// Removes rules. Missing ones are ignored, since scripts often delete before they add.
 pub(super) fn remove(table: &mut Table, removal: Removal) {
     match removal {
         Removal::All => table.clear(),

@@ -1,11 +1,11 @@
-//! Tables as ipvsadm 1.31 writes them, and as people do.
+//! Tests with the output of ipvsadm 1.31 and with hand-written rules.
 
 mod pasted;
 
 use super::*;
 use crate::{base::io::port_names::PortNames, model::Protocol};
 
-/// `ipvsadm -Sn` of a table with one of everything (Linux 7.3).
+/// `ipvsadm -Sn` of a table that uses every feature (Linux 7.3).
 const SAVED: &str = "\
 -A -t 10.0.0.100:0 -s rr -p 60
 -a -t 10.0.0.100:0 -r 10.0.0.22:0 -g -w 1
@@ -26,7 +26,7 @@ const SAVED: &str = "\
 -a -f 8 -r 10.0.0.21:0 -g -w 1
 ";
 
-/// Ports have no names here; one host has.
+/// Parses with no port names and one known host name.
 fn read_here(file: &str, text: &str) -> Result<Read, Vec<String>> {
     let host = |name: &str| -> Vec<IpAddr> {
         let addresses = ["2001:db8::21", "10.0.0.21", "10.0.0.22"].map(|address| address.parse::<IpAddr>().unwrap());
@@ -52,7 +52,7 @@ fn a_saved_table_becomes_rules_that_say_the_same() {
 }
 
 #[test]
-fn scripts_of_people_are_read_as_far_as_they_are_a_table() {
+fn non_ipvsadm_commands_are_skipped() {
     let script = "#!/bin/sh\niptables -t mangle -A PREROUTING -j MARK --set-mark 8\n/sbin/ipvsadm -C\n\nipvsadm -A -f 8 -s rr  # marked\nipvsadm -a -f 8 -r 192.168.1.198 -w 2 -g\nipvsadm --set 900 120 300\n";
     let read = read_here("lvs.sh", script).unwrap();
     let key = ServiceKey::Mark { mark: 8, family: Family::V4 };
@@ -60,12 +60,12 @@ fn scripts_of_people_are_read_as_far_as_they_are_a_table() {
     assert_eq!(read.passed_over.len(), 1, "{:?}", read.passed_over);
     let origin =
         |vips: &[&str]| Origin { interface: None, vips: vips.iter().map(|vip| vip.parse().unwrap()).collect(), group_size: 64 };
-    assert!(rules(&read, &origin(&[])).unwrap_err()[0].contains("say --vip ADDRESS"));
+    assert!(rules(&read, &origin(&[])).unwrap_err()[0].contains("pass --vip ADDRESS"));
     assert_eq!(rules(&read, &origin(&["192.168.1.200"])).unwrap().services.len(), 1);
 }
 
 #[test]
-fn the_director_itself_becomes_the_sorry_server_of_its_service() {
+fn loopback_destination_becomes_the_sorry_server() {
     let restored = |dests: &str| {
         let read = read_here("t", &format!("-A -t 10.0.0.100:80 -s rr\n{dests}")).unwrap();
         let rules = rules(&read, &Origin { interface: None, vips: [].into(), group_size: 64 })?;
@@ -83,20 +83,20 @@ fn the_director_itself_becomes_the_sorry_server_of_its_service() {
     assert_eq!(restored(&(other(0) + &itself("-g", 1))), sorry(1), "while the others are down");
     assert_eq!(restored(&(other(1) + &itself("-g", 0))), sorry(1), "while they are up");
     let refused = restored(&(other(1) + &itself("-g", 1))).unwrap_err();
-    assert!(refused[0].contains("gets clients beside other servers"), "{refused:?}");
+    assert!(refused[0].contains("gets clients alongside other servers"), "{refused:?}");
 }
 
 #[test]
-fn a_service_has_the_director_itself_once() {
+fn second_loopback_destination_is_refused() {
     let itself = |port: u16| format!("-a -t 10.0.0.100:80 -r 127.0.0.1:{port} -m -w 0\n");
     let refused = read_here("t", &format!("-A -t 10.0.0.100:80 -s rr\n{}{}", itself(81), itself(80))).unwrap_err();
     let why =
-        "127.0.0.1:80 is the director itself, which tcp 10.0.0.100:80 has as 127.0.0.1:81 already: remove one of the two lines";
+        "127.0.0.1:80 is the director itself, which tcp 10.0.0.100:80 already has as 127.0.0.1:81: remove one of the two lines";
     assert_eq!(refused, [format!("t:3: {why}")]);
 }
 
 #[test]
-fn timeouts_and_daemons_become_settings_of_the_cluster() {
+fn timeouts_and_daemons_become_ipvs_settings() {
     let daemons = "ipvsadm --start-daemon master --mcast-interface eth1 --syncid 7\nipvsadm --start-daemon=backup --mcast-interface=eth1 --syncid=7\n";
     let table = "ipvsadm -A -t 10.0.0.100:80 -s rr\n";
     let read = read_here("lvs.sh", &format!("ipvsadm --set 900 120 300\nipvsadm --set 1200 0 77\n{daemons}{table}")).unwrap();
@@ -113,30 +113,30 @@ fn timeouts_and_daemons_become_settings_of_the_cluster() {
     ] {
         assert!(text.contains(line), "{line} is missing in\n{text}");
     }
-    // Without options they are as the cluster has them by default.
+    // Without options, the daemons get the cluster's defaults.
     let plain = read_here("t", &format!("--start-daemon backup\n{table}")).unwrap().settings;
     assert_eq!(plain, IpvsSettings { sync: Some(Default::default()), ..Default::default() });
     let other = read_here("lvs.sh", &format!("{daemons}ipvsadm --start-daemon backup --syncid 8\n{table}")).unwrap();
-    assert!(other.passed_over[0].starts_with("lvs.sh:3: directors of a cluster"), "{:?}", other.passed_over);
+    assert!(other.passed_over[0].starts_with("lvs.sh:3: all directors of a cluster"), "{:?}", other.passed_over);
     let unknown = read_here("lvs.sh", &format!("ipvsadm --start-daemon $STATE\n{table}")).unwrap();
-    assert!(unknown.passed_over[0].contains("what `$STATE` is") && unknown.settings.sync.is_none(), "{:?}", unknown.passed_over);
+    assert!(unknown.passed_over[0].contains("the value of `$STATE`") && unknown.settings.sync.is_none(), "{:?}", unknown.passed_over);
     for wrong in ["--set 900 120", "--set 900 120 2678401", "--start-daemon both", "--start-daemon master --syncid 256"] {
         assert!(read_here("t", wrong).unwrap_err()[0].starts_with("t:1: "), "{wrong}");
     }
 }
 
 #[test]
-fn options_may_be_written_in_every_way_that_ipvsadm_takes() {
+fn short_and_long_options_are_equivalent() {
     let short = table("-A -t 10.0.0.100:80 -s rr -p\n-a -t 10.0.0.100:80 -r 10.0.0.21:8080 -w 5 -x 9 -y 3");
     let long = table(
         "--add-service --tcp-service=10.0.0.100:80 --scheduler=rr --persistent 300\n--add-server --tcp-service 10.0.0.100:80 --real-server 10.0.0.21 --gatewaying --weight=5 --u-threshold 9 --l-threshold 3",
     );
-    assert_eq!(short, long, "direct routing keeps the port, whatever is said");
+    assert_eq!(short, long, "direct routing ignores the server's port");
     assert_eq!(table("-A -t [2001:db8::1]:80 -s rr -p 60 -M 64\n").values().next().unwrap().options.netmask, 64);
 }
 
 #[test]
-fn a_command_names_a_service_by_address_or_by_mark_or_names_none() {
+fn named_service_accepts_address_mark_or_nothing() {
     let names = Names { ports: &PortNames::default(), host: &|_| Vec::new() };
     let named = |udp: Option<&str>, mark| named_service([None, udp, None], mark, &names);
     let of_udp = ServiceKey::Address { protocol: Protocol::Udp, address: [10, 0, 0, 100].into(), port: 53 };
@@ -147,18 +147,18 @@ fn a_command_names_a_service_by_address_or_by_mark_or_names_none() {
 }
 
 #[test]
-fn scripts_with_variables_and_names_say_the_same_as_rules() {
+fn variables_and_host_names_are_resolved() {
     let script = "IPVSADM=/sbin/ipvsadm\nVIP=10.0.0.100\ncase \"$1\" in\nstart)\n  $IPVSADM -D -t $VIP:80 2>/dev/null\n  $IPVSADM -A -t \"${VIP}:80\" \\\n    -s wlc -p 300 -M 255.255.255.0\n  $IPVSADM -a -t $VIP:80 -r r1.example:80 -m || exit 1\n  ;;\nstop) $IPVSADM -C ;;\nesac\n";
     let rules = "-A -t 10.0.0.100:80 -s wlc -p 300 -M 255.255.255.0\n-a -t 10.0.0.100:80 -r 10.0.0.21:80 -m -w 1\n";
     assert_eq!(table(script), table(rules));
     let of_ipv6 = table("-A -t [r1.example]:80 -s rr\n");
     assert_eq!(of_ipv6.keys().next().unwrap().address(), Some("2001:db8::21".parse().unwrap()));
     let unknown = read_here("lvs.sh", "for R in 1 2\ndo ipvsadm -A -t 10.0.0.$R:80\ndone\n").unwrap_err();
-    assert!(unknown[0].starts_with("lvs.sh:2: `10.0.0.$R:80`: no line before"), "{unknown:?}");
+    assert!(unknown[0].starts_with("lvs.sh:2: `10.0.0.$R:80`: the variable's value is unknown"), "{unknown:?}");
 }
 
 #[test]
-fn the_address_of_packets_with_a_mark_is_that_of_iptables() {
+fn mark_service_takes_its_vip_from_iptables() {
     let marked = |how: &str| {
         let rule = "iptables -t mangle -A PREROUTING -d 10.0.0.100/32 -p tcp --dport 80 -j MARK";
         read_here("lvs.sh", &format!("{rule} {how}\nipvsadm -A -f 8 -s rr\n")).unwrap().marked.into_iter().collect::<Vec<_>>()

@@ -1,17 +1,17 @@
-//! Turns text that was copied from a terminal into a script: prompts go, and the output of
-//! `ipvsadm -L` becomes rules. Every line keeps its number.
+//! Turns text copied from a terminal into a script: strips prompts and converts the output of
+//! `ipvsadm -L` to rules. Line numbers are preserved.
 
 use crate::base::text::prompt;
 
-/// A script, and what its source was.
+/// The resulting script, with facts about its source.
 #[derive(Default)]
 pub(super) struct Transcript {
     pub(super) script: String,
-    /// A listing names a tunnel without its type.
+    /// Set if a listing has a tunnel without its type.
     pub(super) hides_tunnel_type: bool,
-    /// The first line that is either a comment or a rule behind root's prompt.
+    /// The first line that could be either a comment or a rule after root's prompt.
     pub(super) commented_rule: Option<usize>,
-    /// The option that names the latest service of a listing.
+    /// The option that selects the most recent service of a listing.
     service: Option<String>,
     has_prompts: bool,
 }
@@ -19,7 +19,7 @@ pub(super) struct Transcript {
 const USE_SAVE: &str = "use the output of `ipvsadm -Sn`";
 
 impl Transcript {
-    /// Fails with the number of the first line of a listing that cannot be read, and the reason.
+    /// Converts `text`. Fails with the number of the first invalid listing line, and the reason.
     pub(super) fn of(text: &str) -> Result<Self, (usize, String)> {
         let mut transcript = Self { script: String::with_capacity(text.len()), ..Self::default() };
         for (number, line) in (1..).zip(text.lines()) {
@@ -40,11 +40,12 @@ impl Transcript {
         }
         let command = prompt::strip(line);
         self.has_prompts |= command.is_some();
-        // The shell asks for the further lines of a command with `> `.
+        // The shell's continuation prompt is `> `.
         command.or_else(|| line.strip_prefix("> ").filter(|_| self.has_prompts)).unwrap_or(line)
     }
 
-    /// The rule that a line of a listing stands for, empty for a heading. `None`: it is not one.
+    /// Converts a listing line to a rule, or to an empty string for a heading. Returns `None` for
+    /// other lines.
     fn listed(&mut self, line: &str) -> Result<Option<String>, &'static str> {
         /// The longest line has 12 words.
         const MAX_WORDS: usize = 16;
@@ -64,7 +65,7 @@ impl Transcript {
                 return Ok(None);
             }
             [_, address, ..] if is_hexadecimal(address) => return Err("this is /proc/net/ip_vs, which has its numbers in hex"),
-            // The shell would take these for its own.
+            // The shell parser would treat these as operators.
             [_, rest @ ..] if rest.iter().any(|word| word.contains(['#', ';', '&', '|', '<', '>'])) => None,
             ["->", server @ ..] => self.server(server),
             service => self.service(service),

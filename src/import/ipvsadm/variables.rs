@@ -19,7 +19,7 @@ struct Variable {
     value: String,
     /// The block of the assignment.
     block: Option<usize>,
-    /// Other branches give it another value, so this one is only known inside the block.
+    /// Other branches assign a different value, so this one is known only inside its block.
     is_contested: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Pages of section 5 made of small documents.
+//! Tests of section 5 pages generated from small documents.
 
 use super::*;
 
@@ -15,7 +15,7 @@ fn error(section: &str) -> String {
 }
 
 #[test]
-fn a_page_has_its_section_and_the_introduction_and_no_more() {
+fn page_has_only_its_section_and_the_introduction() {
     let page = made(&format!("Text; see `lvs-agent init`.\n\n{TABLE}\n```toml\na = 1\n\n```\nLater.\n\n- p\n")).unwrap();
     let wanted = ".TH AGENT.TOML 5 \"2026-01-02\" \"lvs\\-agent 1.2.3\" \"File Formats\"\n.ad l\n.nh\n.nr HY 0\n.SH NAME\nagent.toml \\- configuration of one node of an \
                   lvs\\-agent cluster\n.SH DESCRIPTION\nFor all.\n.PP\nText; see \\fBlvs\\-agent init\\fR.\n.SH KEYS\n.TP\n\\fBa\\fR\nThis.\n.br\nRequired.\n\
@@ -25,7 +25,7 @@ fn a_page_has_its_section_and_the_introduction_and_no_more() {
 }
 
 #[test]
-fn defaults_are_told_for_each_key_where_there_is_one_for_each() {
+fn defaults_are_listed_per_key() {
     let table = "| key | default | what |\n|---|---|---|\n| `a`, `b` | required, `[1, 2]` | this |\n| `c`, `d` | the, own | `that` |\n| `[e]` `f` | `3` | x. |\n| `g`, `h` | none | y |\n";
     let page = made(table).unwrap();
     for wanted in [
@@ -39,14 +39,14 @@ fn defaults_are_told_for_each_key_where_there_is_one_for_each() {
 }
 
 #[test]
-fn a_toml_table_has_a_heading_of_its_own() {
+fn toml_table_gets_a_subsection() {
     let page = made(&format!("**`[[vip]]`**: addresses.\n\n{TABLE}\n**`[b]`**\n\n{TABLE}")).unwrap();
     assert!(page.contains(".SH KEYS\n.SS [[vip]]\nAddresses.\n.TP\n"), "{page}");
     assert!(page.contains("Required.\n.SS [b]\n.TP\n\\fBa\\fR"), "{page}");
 }
 
 #[test]
-fn links_name_what_the_package_has() {
+fn links_become_installed_paths() {
     let link = |text: &str| made(&format!("See {text}.\n\n{TABLE}"));
     for (text, wanted) in [
         (
@@ -65,7 +65,7 @@ fn links_name_what_the_package_has() {
     for (text, wanted) in [
         ("[x](absent.md)", "docs/configuration.md:8: cannot read docs/absent.md"),
         ("[x](security.md#absent)", "docs/security.md has no heading for #absent"),
-        ("[x](../Cargo.toml)", "the link to ../Cargo.toml is to no document"),
+        ("[x](../Cargo.toml)", "the link to ../Cargo.toml does not point to a document"),
     ] {
         let error = format!("{:#}", link(text).expect_err(text));
         assert!(error.contains(wanted), "{error}");
@@ -73,7 +73,7 @@ fn links_name_what_the_package_has() {
 }
 
 #[test]
-fn what_is_missing_or_not_known_is_an_error_with_its_line() {
+fn malformed_document_fails_with_its_line() {
     let text = format!("# Configuration\n\n## agent.tml\n{TABLE}");
     let stamp = Stamp { date: String::new(), version: String::new() };
     let missing = page(&super::super::tree(), &text, &FORMATS[0], &stamp, &[]).unwrap_err().to_string();

@@ -1,4 +1,4 @@
-//! Connects to the first address of a name that works.
+//! Connects to the first working address of a host name.
 
 use crate::{events::delivery::error::SendError, health::io::post::Deadline};
 use std::{net::SocketAddr, time::Duration};
@@ -19,7 +19,7 @@ pub(super) struct Dialer {
 }
 
 impl Dialer {
-    /// Resolves `host` and calls `open` for one address after the other.
+    /// Resolves `host` and calls `open` for each address until one succeeds.
     pub(super) async fn connect<T, F: Future<Output = Result<T, String>>>(
         &mut self,
         (host, port): (&str, u16),
@@ -59,7 +59,7 @@ impl Dialer {
         Err(SendError::Unreachable(errors.join("; ")))
     }
 
-    /// Has the next attempt start with another address than the last one.
+    /// Makes the next attempt try the last used address last.
     pub(super) fn demote(&mut self) {
         if let Some(address) = self.connected.take() {
             self.failed.retain(|failed| *failed != address);

@@ -44,7 +44,7 @@ pub enum EventSender {
 }
 
 impl EventSender {
-    /// The least pause between two messages.
+    /// The minimum pause between messages.
     pub(in crate::events::delivery) fn gap(&self) -> Duration {
         match self {
             Self::Webhook(_, format) => format::gap(*format),

@@ -33,7 +33,7 @@ pub struct Mailer {
     email: Email,
     hello: ClientId,
     dialer: Dialer,
-    /// The ids of events that some recipients have deferred, with the recipients that have them.
+    /// The IDs of events that some recipients deferred, with the recipients that already have them.
     partly_sent: VecDeque<(String, Vec<Address>)>,
 }
 
@@ -104,8 +104,8 @@ impl Session<'_> {
         timeout_at(deadline.until, handshake).await.unwrap_or_else(late)
     }
 
-    /// Sends the mail to the recipients that are not in `served`, and adds those that get it. A
-    /// rejected recipient is an error, but does not keep the mail from the others.
+    /// Sends the mail to the recipients that are not in `served`, and adds those that accept it. A
+    /// rejected recipient is an error, but the others still get the mail.
     async fn transfer(
         &self,
         connection: &mut AsyncSmtpConnection,
@@ -126,7 +126,8 @@ impl Session<'_> {
             connection.message(mail).await.map_err(|error| self.failure("message", &error))?;
             served.append(&mut accepted);
         }
-        // A deferred recipient gets a retry, even beside one that is refused for good.
+        // Prefer a temporary error, so that a deferred recipient is retried even if another was
+        // refused.
         rejections.into_iter().min_by_key(|error| matches!(error, SendError::Refused(_))).map_or(Ok(()), Err)
     }
 

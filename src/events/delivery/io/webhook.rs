@@ -29,7 +29,7 @@ impl WebhookClient {
         Self { webhook, dialer: Dialer::default() }
     }
 
-    /// Posts the payload that `build` makes of the secret and the time in Unix milliseconds.
+    /// Posts the payload that `build` creates from the secret and the time in Unix milliseconds.
     pub(super) async fn post(
         &mut self,
         timeout: Duration,

@@ -1,4 +1,4 @@
-//! Scripts as lists of commands.
+//! Tests of splitting scripts into commands.
 
 use super::*;
 
@@ -32,32 +32,32 @@ fn variable_that_depends_on_a_branch_is_unknown() {
 }
 
 #[test]
-fn commands_are_words_without_quotes_comments_and_redirections() {
+fn quotes_comments_and_redirections_are_removed() {
     let script = "# it's a comment\r\n\nipvsadm -A -t '10.0.0.1:80' \\\n  -s \"rr\" # wlc\nif [ -x a ]; then sudo -n ipvsadm -C 2>&1 >/dev/null; fi\nA=1 b &\n";
     assert_eq!(read(script), ["3: ipvsadm|-A|-t|10.0.0.1:80|-s|rr", "5: [|-x|a|]", "5: ipvsadm|-C", "6: b"]);
 }
 
 #[test]
-fn variables_have_the_value_that_a_command_before_gave_them() {
+fn assigned_variables_are_expanded() {
     let script = "VIP=10.0.0.1 HOW='-g -w 1'\nexport IPVS=$(which ipvsadm)\n$IPVS -a -t ${VIP}:80 -r \"$RIP:80\" $HOW \"$HOW\" '$VIP'\nVIP=`ip a`\na $VIP ${X:-a b} $1 $# b\n";
     assert_eq!(read(script), ["3: ipvsadm|-a|-t|10.0.0.1:80|-r|$RIP:80|-g|-w|1|-g -w 1|$VIP", "5: a|$VIP|${X:-a b}|$1|$#|b"]);
     assert_eq!(read("R=1\nfor R in 2 3; do a $R; done"), ["2: for|R|in|2|3", "2: a|$R"]);
 }
 
 #[test]
-fn the_text_that_a_command_reads_is_no_command() {
+fn here_document_is_not_a_command() {
     let script = "cat <<-'END' >/etc/motd && b\nipvsadm isn't\n\tEND\nc <<<d\n";
     assert_eq!(read(script), ["1: cat", "1: b", "4: c|d"]);
 }
 
 #[test]
-fn a_value_that_doubles_again_and_again_is_not_told() {
+fn exponential_expansion_is_left_unexpanded() {
     let script = format!("A=0123456789\n{}a $A\n", "A=$A$A\n".repeat(40));
     assert_eq!(read(&script), ["42: a|$A"]);
 }
 
 #[test]
-fn a_quote_that_does_not_end_is_said_with_its_line() {
+fn unterminated_quote_reports_its_line() {
     for text in ["a 'b\nc'\nd \"e\nf", "a\n\nb `c\nd"] {
         assert!(matches!(try_read(text), Err(Some((3, _)))), "{text}");
     }

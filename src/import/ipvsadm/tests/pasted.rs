@@ -1,4 +1,4 @@
-//! Input as people paste it: each text gives the right table, or one error that names the cause.
+//! Tests with pasted input: each gives the right table, or one error that names the cause.
 
 use super::*;
 use crate::base::text::decode;
@@ -74,19 +74,19 @@ fn lost_rule_is_one_error() {
             "this is keepalived.conf; use the output of `ipvsadm -Sn`",
         ),
         ("virtual=198.51.100.5:443\n\treal=198.51.100.31:443 gate\n".to_owned(), "this is ldirectord.cf"),
-        ("[[vip]]\nname = \"a\"\n".to_owned(), "this is a cluster file already"),
-        (after(&SECOND.replacen('-', "\u{2013}", 1)), "t:3: this line has an en dash (U+2013)"),
-        (after(&format!("ipvsadm {}", SECOND.replace('-', "\u{2212}"))), "t:3: this line has a typographic dash (U+2212)"),
-        (after(&format!("\u{200b}ipvsadm {SECOND}")), "t:3: this line has a zero-width space (U+200B)"),
-        (after(&SECOND[1..]), "t:3: the rule after `a` cannot be read"),
-        (after(&format!("ssh edge2 'ipvsadm {SECOND}'")), "t:3: the rule after `ssh`"),
-        (after(&format!("$LB {SECOND}")), "t:3: the rule after `$LB`"),
-        (after(&format!("OUT=$(ipvsadm {SECOND})")), "t:3: the rule after `OUT="),
-        (after(&format!("cat >rules <<END\n{SECOND}\nEND")), "t:4: the rule after `<<END`"),
-        (after("ipvsadm -R </etc/more.rules"), "t:3: this reads its rules from elsewhere"),
+        ("[[vip]]\nname = \"a\"\n".to_owned(), "this is already a cluster file"),
+        (after(&SECOND.replacen('-', "\u{2013}", 1)), "t:3: this line contains an en dash (U+2013)"),
+        (after(&format!("ipvsadm {}", SECOND.replace('-', "\u{2212}"))), "t:3: this line contains a typographic dash (U+2212)"),
+        (after(&format!("\u{200b}ipvsadm {SECOND}")), "t:3: this line contains a zero-width space (U+200B)"),
+        (after(&SECOND[1..]), "t:3: cannot parse the rule after `a`"),
+        (after(&format!("ssh edge2 'ipvsadm {SECOND}'")), "t:3: cannot parse the rule after `ssh`"),
+        (after(&format!("$LB {SECOND}")), "t:3: cannot parse the rule after `$LB`"),
+        (after(&format!("OUT=$(ipvsadm {SECOND})")), "t:3: cannot parse the rule after `OUT="),
+        (after(&format!("cat >rules <<END\n{SECOND}\nEND")), "t:4: cannot parse the rule after `<<END`"),
+        (after("ipvsadm -R </etc/more.rules"), "t:3: this command reads its rules from another file"),
         (after(&SECOND.replacen("-a", "-A", 1)), "t:3: -A adds a service and takes no -r"),
         (after(&format!("case $1 in reload) ipvsadm {SECOND};; esac")), "t:3: this rule under `reload` differs"),
-        (each("").replace("wrr", "w/r"), "t:1: `w/r` is no name of a scheduler"),
+        (each("").replace("wrr", "w/r"), "t:1: `w/r` is not a valid scheduler name"),
         (format!("{LISTING}  -> 198.51.100.33:443  Rou"), "t:7: this line of a listing is incomplete"),
         (LISTING.replace("Scheduler Flags", "Conns InPkts"), "t:2: this listing has no schedulers"),
         ("TCP  C6336405:01BB wrr\n".to_owned(), "t:1: this is /proc/net/ip_vs"),
