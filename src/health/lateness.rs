@@ -1,24 +1,27 @@
-//! Whether this node runs late by its own clock, so that it takes answers for late that are not. Pure.
+//! Detects that this node's timers run late, in which case its probes may time out through no fault
+//! of the server.
 
 use crate::clock::BootInstant;
 use std::time::Duration;
 
-/// Probes that start so long after they were due are late.
+/// A probe that starts this long after its deadline is late.
 const LATE: Duration = Duration::from_millis(200);
-/// Once probes started late in so many of the last 16 seconds, the node runs late, until they did in none of them.
+/// The node runs late once this many of the last 16 seconds had late probes, until none has.
 const MANY: u32 = 4;
 
-/// The last 16 seconds, a bit each, which is set where probes started late. With many servers there are many starts in one short pause.
+/// One bit for each of the last 16 seconds, set if a probe started late in it. Counting seconds
+/// keeps one short pause from counting once per server.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Lateness {
     late: u16,
-    /// That of the lowest bit, since boot.
+    /// The second since boot that the lowest bit stands for.
     second: u64,
     runs_late: bool,
 }
 
 impl Lateness {
-    /// Probes start now, so long after the first of them was due. Returns whether the node runs late.
+    /// Records that probes start now, `after` the earliest was due. Returns true if the node runs
+    /// late.
     pub fn started(&mut self, after: Duration, now: BootInstant) -> bool {
         let second = now.since_boot().as_secs();
         let passed = u32::try_from(second.saturating_sub(self.second)).unwrap_or(u32::MAX);
@@ -33,7 +36,8 @@ impl Lateness {
 mod tests {
     use super::*;
 
-    /// `+` in time, `-` late, so many starts in each second; the answer has `L` for each start after which the node runs late.
+    /// Feeds starts (`+` on time, `-` late) at the given rate. The result has `L` wherever the node
+    /// runs late.
     fn runs(starts: &str, a_second: u64) -> String {
         let mut lateness = Lateness::default();
         let started = |(number, letter): (u64, char)| {
@@ -44,7 +48,7 @@ mod tests {
     }
 
     #[test]
-    fn one_pause_is_not_late_and_many_are_until_all_is_well_for_a_while() {
+    fn repeated_pauses_count_as_late_until_they_stop() {
         assert_eq!(runs("++-++++++++++++++++-+", 1), ".".repeat(21));
         assert_eq!(runs("-+-+-+-", 1), "......L");
         assert_eq!(runs(&("----".to_owned() + &"+".repeat(17)), 1), "...".to_owned() + &"L".repeat(16) + "..");

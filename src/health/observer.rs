@@ -1,4 +1,4 @@
-//! The state machine of one target that this node observes: when it is probed, and what is published. Pure.
+//! The state machine of one observed target: when to probe it, and what to publish.
 
 use super::{
     assign::Assignment,
@@ -16,26 +16,25 @@ use std::{
     time::Duration,
 };
 
-/// A failure that took so long tells how long: it may be the delay that is wrong.
+/// A failure that took at least this long includes its duration, since the delay may be the
+/// problem.
 const LATE: Duration = Duration::from_millis(100);
 
 /// The result of a probe.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ProbeResult {
-    /// Whether it passed.
     pub grade: Grade,
-    /// The result without figures that differ from probe to probe: `200`, `connection refused`.
+    /// The result without figures that vary between probes: `200`, `connection refused`.
     pub what: Reason,
-    /// The weight that it tells for the server; `None`: that of the rules.
+    /// The weight reported for the server. `None` means the configured weight.
     pub weight: Option<Weight>,
-    /// How long the probe took.
     pub took: Duration,
 }
 
 impl ProbeResult {
-    /// The result with its duration: `200 in 1 ms`, `status 503, want 200-299 (after 812 ms)`.
+    /// The result with its duration: `200 in 1 ms`, `status 503, expected 200-299 (after 812 ms)`.
     pub fn reason(&self) -> Reason {
-        // A probe that ran out of time says so itself.
+        // A timeout already states its duration.
         let is_late = self.took >= LATE && !self.what.causes().iter().any(|cause| matches!(cause, Cause::Timeout { .. }));
         match self.grade {
             Grade::Failed if is_late => Cause::FailedAfter(self.what.clone(), self.took.as_millis()).into(),
@@ -45,34 +44,32 @@ impl ProbeResult {
     }
 }
 
-/// What an observer is told.
+/// An input of an [`Observer`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ObserverEvent {
-    /// Its deadline has come.
+    /// The deadline has expired.
     Due,
-    /// Another target is probed now, whose probe tells of this one, too.
+    /// A probe of another target with the same check is starting, and serves this one too.
     Shared,
-    /// The probe has ended.
     Answered(ProbeResult),
     /// Another observer finds the target suspect or down.
     Alarm,
-    /// The agent on the server's node is not heard any more.
+    /// The agent on the server's node has become unreachable.
     NodeSilent,
-    /// The file that the check reads may say something else now.
+    /// The file that the check reads may have changed.
     FileChanged,
 }
 
-/// What an observer wants done.
+/// An output of an [`Observer`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ObserverEffect {
-    /// Start one probe. Its end is told with [`ObserverEvent::Answered`].
+    /// Start one probe, and report its result with [`ObserverEvent::Finished`].
     Probe {
-        /// It may take so long.
         patience: Duration,
-        /// The ends of those that are under way are not told any more.
+        /// If true, discard the results of the probes in flight.
         replaces: bool,
     },
-    /// Publish the observation. A different latency alone is not published.
+    /// Publish the observation. A change in latency alone is not published.
     Publish(Observation),
 }
 
@@ -82,49 +79,59 @@ enum ProbePhase {
         until: BootInstant,
     },
     Probing {
-        /// An alarm came after the last probe had started, so that it may have passed before the trouble began.
+        /// An alarm arrived after the last probe started, so that probe may predate the failure.
         again: bool,
-        /// A second probe is under way: an alarm came while the first had waited for its answer for a while.
+        /// A second probe is in flight, started by an alarm while the first was slow.
         two: bool,
     },
 }
 
-/// What is needed of the observation that was published last.
+/// The parts of the last published observation needed to detect a change.
 #[derive(Clone, Copy, Debug)]
 struct Told {
     seen: Finding,
     weight: Option<Weight>,
     since_unix_ms: u64,
-    /// The hash of the probe's result.
+    /// Hash of the probe's reason.
     what: u64,
 }
 
-/// One target that this node observes.
+/// Schedules the probes of one check of one target, and applies [`Hysteresis`] to their results.
+///
+/// ```text
+///             Due, Shared              Alarm while slow
+///  Waiting ────────────────▶ Probing ──────────────────▶ Probing twice
+///     ▲                       │   ▲                         │
+///     └─────── Finished ──────┘   └──────── Finished ───────┘
+/// ```
+///
+/// In `Waiting`, `Alarm` and `FileChanged` bring the deadline forward. `NodeUnreachable` replaces
+/// any running probe with a short one, whose failure alone marks the target down.
 #[derive(Clone, Debug)]
 pub struct Observer {
     assignment: Shared<Assignment>,
     hysteresis: Hysteresis,
     phase: ProbePhase,
-    /// When the last probe started; at first, when the observer was made.
+    /// Start of the last probe; initially the creation time.
     last: BootInstant,
-    /// The last probe started because the server's node fell silent: both together are enough for down.
+    /// The last probe was triggered by the server's node becoming unreachable, so one failure is
+    /// enough for down.
     is_node_silent: bool,
     told: Option<Told>,
 }
 
 impl Observer {
-    /// An observer that probes at once.
+    /// Creates an observer whose first probe is due immediately.
     pub fn new(assignment: Shared<Assignment>, now: BothClocks) -> Self {
         let phase = ProbePhase::Waiting { until: now.boot };
         Self { assignment, hysteresis: Hysteresis::default(), phase, last: now.boot, is_node_silent: false, told: None }
     }
 
-    /// What is probed, and this node's position among the observers.
     pub fn assignment(&self) -> &Shared<Assignment> {
         &self.assignment
     }
 
-    /// When [`ObserverEvent::Due`] is due; `None` while a probe is under way.
+    /// The time for [`ObserverEvent::Due`], or `None` while a probe is in flight.
     pub fn deadline(&self) -> Option<BootInstant> {
         match self.phase {
             ProbePhase::Waiting { until } => Some(until),
@@ -132,11 +139,12 @@ impl Observer {
         }
     }
 
-    /// Takes another interval or position, and keeps what it has found. For another address or kind of check make another observer.
+    /// Changes the interval or position and keeps the state. A different address or check type
+    /// needs a new observer.
     pub fn reassign(&mut self, assignment: Shared<Assignment>, now: BothClocks) {
         let begun = self.told.is_some() || self.hysteresis != Hysteresis::Unknown;
         self.assignment = assignment;
-        // Before the first result the first probe is due at once, whatever the position.
+        // The first probe stays due immediately, whatever the position.
         if let ProbePhase::Waiting { .. } = self.phase
             && begun
         {
@@ -144,12 +152,13 @@ impl Observer {
         }
     }
 
-    /// Takes one event and returns what to do.
+    /// Handles one event and returns its effects.
     pub fn step(&mut self, event: ObserverEvent, now: BothClocks) -> Vec<ObserverEffect> {
         match (event, self.phase) {
             (ObserverEvent::Due, ProbePhase::Waiting { until }) if until <= now.boot => self.probe(false, now),
             (ObserverEvent::Shared, ProbePhase::Waiting { .. }) => self.probe(false, now),
-            // Before it was up here, silence says nothing new. An agent alone may have ended: then the server passes.
+            // Only relevant while the target is up. If just the agent has stopped, the probe
+            // passes.
             (ObserverEvent::NodeSilent, _) if matches!(self.hysteresis, Hysteresis::Up | Hysteresis::Suspect(_)) => {
                 self.is_node_silent = true;
                 self.probe(false, now);
@@ -165,7 +174,8 @@ impl Observer {
                 };
                 self.tell(&answer, now).map(ObserverEffect::Publish).into_iter().collect()
             }
-            // A server that has fallen silent costs each probe its whole timeout: the second need not wait for the first.
+            // Each probe of a silent server takes the whole timeout, so start the second without
+            // waiting.
             (ObserverEvent::Alarm, ProbePhase::Probing { two: false, .. }) if self.can_be_alarmed() && self.may_hurry(now) => {
                 self.probe(true, now)
             }
@@ -185,7 +195,7 @@ impl Observer {
                 self.phase = ProbePhase::Probing { again: true, two };
                 Vec::new()
             }
-            // The deadline has not come, no probe is under way, or the observer finds the target down itself: nothing to do.
+            // Not due yet, no probe in flight, or the target is already down here.
             (
                 ObserverEvent::Due
                 | ObserverEvent::Shared
@@ -202,7 +212,7 @@ impl Observer {
         vec![ObserverEffect::Probe { patience: self.assignment.check.timeout, replaces: false }]
     }
 
-    /// So many alarms do not make many probes.
+    /// Rate limits the probes that alarms trigger.
     fn may_hurry(&self, now: BothClocks) -> bool {
         self.last + schedule::hurry(self.assignment.check.interval) <= now.boot
     }
@@ -214,11 +224,12 @@ impl Observer {
         }
     }
 
-    /// When to probe next. Even with `soon`, there is a shortest time since the last probe, so that many alarms do not make many probes.
+    /// The time of the next probe. Even with `soon` there is a minimum gap, so that many alarms do
+    /// not cause many probes.
     fn next(&self, now: BothClocks, soon: bool) -> BootInstant {
         let Assignment { check, .. } = &*self.assignment;
         let hurry = schedule::hurry(check.interval);
-        // What a file says costs nothing to read again, and its interval may be long.
+        // Re-reading a file is free, and its interval may be long.
         let is_file = matches!(check.kind, CheckKind::File { .. });
         let is_rising = is_file && matches!(self.hysteresis, Hysteresis::Down(1..));
         let next = if self.hysteresis.in_a_hurry() || is_rising {
@@ -226,7 +237,8 @@ impl Observer {
         } else if soon {
             self.last + hurry
         } else {
-            // While it is not up, all ask in each interval: a server comes back as soon as if few observed it.
+            // While the target is not up, every observer probes in every interval, so that many
+            // observers do not slow down its recovery.
             let is_spared = self.hysteresis == Hysteresis::Up && !is_file;
             let period = if is_spared { schedule::period(check.interval, self.assignment.of) } else { check.interval };
             schedule::next_turn(self.last, now, check.interval, period, self.assignment.phase(period))
@@ -243,7 +255,7 @@ impl Observer {
             Some(_) | None => unix_ms(now.unix),
         };
         let fingerprint = self.assignment.fingerprint;
-        // A probe that does not pass tells no weight: what was told stands while the server is suspect.
+        // A failed probe reports no weight, so the last one stays while the server is suspect.
         let weight = match (answer.grade, self.told) {
             (Grade::Passed, _) | (_, None) => answer.weight,
             (Grade::Failed | Grade::NotAsked | Grade::Unable, Some(told)) => told.weight,

@@ -1,4 +1,5 @@
-//! What people say on a real server itself of the services that it serves, in files beside the agent's socket. Pure.
+//! Local overrides: files beside the agent's socket with which a real server drains, stops or
+//! down-weights itself.
 
 use super::own_services::servers_here;
 use crate::{
@@ -15,22 +16,23 @@ use std::{
     time::Duration,
 };
 
-/// The file for all services of the machine. That of one service has a dot and the service's name behind it, and goes before it.
+/// The file for all services of the machine. `serving.SERVICE` applies to one service and takes
+/// precedence.
 pub const FILE: &str = "serving";
 
-/// The file for one service; for all without one.
+/// The path of the file for one service, or for all if `service` is `None`.
 pub fn file_of(directory: &Path, service: Option<&ServiceName>) -> PathBuf {
     directory.join(service.map_or_else(|| FILE.to_owned(), |service| format!("{FILE}.{service}")))
 }
 
-/// What is to become of a server.
+/// The contents of an override file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OwnOrder {
-    /// It gets no new connections.
+    /// No new connections.
     Drain,
-    /// It is out at once.
+    /// Out of rotation immediately.
     Stop,
-    /// It gets so many hundredths of its weight.
+    /// This percentage of the configured weight.
     Weight(u8),
 }
 
@@ -47,12 +49,12 @@ impl FromStr for OwnOrder {
         };
         order.ok_or_else(|| {
             let shown: String = text.trim().chars().take(40).collect();
-            format!("says `{shown}`: write drain, stop or weight 50%, or remove it")
+            format!("contains `{shown}`: write drain, stop or weight 50%, or remove it")
         })
     }
 }
 
-/// A server that this node is.
+/// A real server that runs on this node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OwnServer {
     weight: Weight,
@@ -67,7 +69,7 @@ enum OwnCheck {
     Other,
 }
 
-/// The servers that this node is.
+/// The real servers that run on this node.
 pub fn own_servers(state: &ClusterState, own: IpAddr) -> BTreeMap<Target, OwnServer> {
     let here = servers_here(state, own, |_, _| true).map(|(target, service, server)| {
         let check = match service.is_checked(server) {
@@ -80,7 +82,8 @@ pub fn own_servers(state: &ClusterState, own: IpAddr) -> BTreeMap<Target, OwnSer
     here.collect()
 }
 
-/// What this node says of its servers. `orders`: what the files hold that are there. `former`: what it said last.
+/// Converts the parsed override files into self-reports. `previous` has the last reports, whose
+/// start times are kept.
 pub fn words(
     servers: &BTreeMap<Target, OwnServer>,
     orders: &BTreeMap<PathBuf, Result<OwnOrder, String>>,
@@ -94,16 +97,16 @@ pub fn words(
         Some((target, server, file.display(), order))
     });
     let word = |(target, server, file, order): (&Target, &OwnServer, std::path::Display<'_>, &Result<OwnOrder, String>)| {
-        // Whether its process runs, a file does not know.
+        // An override must not vouch for a process check.
         let in_service = if server.check == OwnCheck::Process { Finding::Unable } else { Finding::Up };
         let (seen, weight, reason) = match order {
-            // Without a check there are no verdicts.
+            // An unchecked server has no verdict, so `stop` falls back to draining.
             Ok(OwnOrder::Stop) if server.check != OwnCheck::None => (Finding::Down, None, format!("stopped by {file}")),
             Ok(OwnOrder::Stop | OwnOrder::Drain) => (in_service, Some(Weight(0)), format!("drained by {file}")),
             Ok(OwnOrder::Weight(percent)) => {
                 let part = (u32::from(server.weight.0) * u32::from(*percent)).div_ceil(100);
                 let weight = Weight(u16::try_from(part).unwrap_or(server.weight.0));
-                (in_service, Some(weight), format!("{percent}% of its weight by {file}"))
+                (in_service, Some(weight), format!("weight reduced to {percent}% by {file}"))
             }
             Err(why) => (Finding::Unable, None, format!("{file} {why}")),
         };
@@ -122,7 +125,7 @@ mod tests {
     use crate::rules::fixture::{cluster, server_of, service, target};
 
     #[test]
-    fn an_order_is_read_and_anything_else_is_refused_with_what_may_be_said() {
+    fn valid_overrides_parse_and_others_get_a_hint() {
         let read = |text: &str| text.parse::<OwnOrder>();
         assert_eq!(
             [read("drain\n"), read(" stop "), read("weight 30%")],
@@ -134,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_of_a_service_goes_before_that_of_all_and_the_check_tells_what_can_be_said() {
+    fn service_file_wins_and_effect_depends_on_check() {
         let mut state = cluster();
         server_of(&mut state.rules, "r1").weight = Weight(5);
         let own = server_of(&mut state.rules, "r1").address;
@@ -149,7 +152,7 @@ mod tests {
         assert_eq!(says(&state, &[]), None);
         assert_eq!(says(&state, &[("serving", "stop")]), said(Finding::Down, None, "stopped by /run/x/serving"));
         let both = [("serving", "stop"), ("serving.http", "weight 50%")];
-        assert_eq!(says(&state, &both), said(Finding::Up, Some(3), "50% of its weight by /run/x/serving.http"));
+        assert_eq!(says(&state, &both), said(Finding::Up, Some(3), "weight reduced to 50% by /run/x/serving.http"));
         assert_eq!(says(&state, &[("serving", "drain")]), said(Finding::Up, Some(0), "drained by /run/x/serving"));
         assert_eq!(says(&state, &[("serving", "x")]).unwrap().0, Finding::Unable);
         service(&mut state.rules).check = None;

@@ -1,4 +1,4 @@
-//! Reads what people say on this machine of the servers that it is, and says so to the cluster at once.
+//! Watches the override files and publishes changes immediately.
 
 use super::{
     io::file_watch::FileWatch,
@@ -24,24 +24,21 @@ use std::{
 use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
 
-/// More than any order has.
+/// Longer than any valid override.
 const FILE_BYTES: u64 = 64;
-/// Files are looked at so often beside the kernel's news of them, which it does not promise.
+/// Fallback polling interval, since inotify may miss changes.
 const LOOK: Duration = Duration::from_secs(5);
-/// From one look to the next at least.
+/// Minimum time between two reads.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// The machine on which people say something.
+/// Identifies this node and its override directory.
 pub struct OwnMachine {
-    /// This node.
     pub node: NodeName,
-    /// Its address.
     pub address: IpAddr,
-    /// Where the files are.
     pub directory: PathBuf,
 }
 
-/// Sends, on `out`, what the files say, and tells each change with `tell`.
+/// Publishes the overrides on `out`, and reports each change through `emit`.
 pub async fn run(
     OwnMachine { node, address, directory }: OwnMachine,
     mut state: watch::Receiver<Arc<ClusterState>>,
@@ -65,13 +62,14 @@ pub async fn run(
         if *former != words {
             let unix_ms = unix_ms(unix);
             for (target, text) in news(servers, &former, &words) {
-                tracing::info!(service = %target.service, real_server = %target.server, text, "order given on this machine");
+                tracing::info!(service = %target.service, real_server = %target.server, text, "local override changed");
                 let (id, subject) = (format!("order/{target}/{unix_ms}"), target.to_string());
-                tell(Event::new(id, unix_ms, &node, EventKind::ServerMaintained, &subject, &format!("{node} itself: {text}")));
+                tell(Event::new(id, unix_ms, &node, EventKind::ServerMaintained, &subject, &format!("local override on {node}: {text}")));
             }
             out.send_modify(|told| told.orders = Arc::new(words));
         }
-        // A program that writes all the time is heard now and then. All arms are cancel-safe: what is not seen now is seen by the next look.
+        // Rate limit a program that writes constantly. All arms are cancel-safe: the next pass
+        // reads everything again.
         tokio::select! {
             () = shutdown.cancelled() => return,
             () = sleep(PAUSE) => {}
@@ -95,12 +93,12 @@ fn watched(servers: &BTreeMap<Target, OwnServer>, directory: &Path) -> BTreeMap<
     files
 }
 
-/// The files that are there and say something. They lie in memory, so that reading them holds nobody up.
+/// Reads all non-empty override files. They are on a tmpfs, so this does not block.
 fn read(directory: &Path) -> BTreeMap<PathBuf, Result<OwnOrder, String>> {
     let entries = fs::read_dir(directory).ok().into_iter().flatten().flatten();
     let ours = entries.filter(|entry| entry.file_name().to_str().is_some_and(|name| name.starts_with(FILE)));
     let order = |path: &Path| match text(path) {
-        // Made for a program that may write nothing but this file.
+        // An empty file may be pre-created for a program that cannot create files.
         Ok(text) if text.trim().is_empty() => None,
         Ok(text) => Some(text.parse()),
         Err(error) => Some(Err(format!("cannot be read: {error}"))),
@@ -114,8 +112,8 @@ fn text(path: &Path) -> io::Result<String> {
     Ok(text)
 }
 
-/// What is said now and was not before, and what is said no more of servers that there are still. Another share of its weight is no news: programs may say one every
-/// second.
+/// The overrides that were added, changed or removed. A change of percentage alone is not reported,
+/// since programs may write one every second.
 fn news<'a>(
     servers: &'a BTreeMap<Target, OwnServer>,
     former: &'a BTreeMap<Target, Observation>,

@@ -1,4 +1,4 @@
-//! What a real server's own agent says where the check is that a process runs beside the server. Pure.
+//! The self-reports of a real server's agent for `process` checks.
 
 use super::{own_services::servers_here, several::worst};
 use crate::{
@@ -9,16 +9,16 @@ use crate::{
 };
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
-/// A service of this node that needs processes.
+/// The processes that a server on this node needs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OwnProcesses {
-    /// All of which must run. While one is missing, it is looked for so often.
+    /// All must run. Each has the interval at which it is searched for while missing.
     pub needed: Vec<(ProcessCheck, Duration)>,
-    /// See [`asked_if_checked`].
+    /// The combined fingerprint of the server's checks.
     pub fingerprint: u32,
 }
 
-/// The services for which this node is a real server, and of whose checks one is of a process.
+/// This node's servers that have a process check.
 pub fn own_processes(state: &ClusterState, own: IpAddr) -> BTreeMap<Target, OwnProcesses> {
     let here = servers_here(state, own, Service::needs_process).map(|(target, service, server)| {
         let needed = service.checks_of(server).filter_map(|check| Some((check.kind.process()?.clone(), check.interval)));
@@ -27,18 +27,18 @@ pub fn own_processes(state: &ClusterState, own: IpAddr) -> BTreeMap<Target, OwnP
     here.collect()
 }
 
-/// What is known of a process.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum ProcessState {
-    /// It runs, and has this number.
+    /// Running, with its PID.
     Runs(i32),
-    /// It does not run, in words.
+    /// Not running, with the reason.
     Missing(String),
-    /// This node cannot know until an operator changes something on it, in words.
+    /// Unknown until an operator fixes something on this node, with the reason.
     Hidden(String),
 }
 
-/// What this node says of its services, by what is known of their processes. `former`: what it said last.
+/// Builds the self-reports from the process states. `previous` has the last reports, whose start
+/// times are kept.
 pub fn words(
     services: &BTreeMap<Target, OwnProcesses>,
     states: &BTreeMap<ProcessCheck, ProcessState>,
@@ -47,7 +47,7 @@ pub fn words(
 ) -> BTreeMap<Target, Observation> {
     let known = |process: &ProcessCheck| {
         Some(match states.get(process)? {
-            ProcessState::Runs(number) => (Finding::Up, format!("{process} runs, number {number}").into()),
+            ProcessState::Runs(number) => (Finding::Up, format!("{process} is running (PID {number})").into()),
             ProcessState::Missing(why) => (Finding::Down, why.as_str().into()),
             ProcessState::Hidden(why) => (Finding::Unable, why.as_str().into()),
         })
@@ -72,7 +72,7 @@ mod tests {
     };
 
     #[test]
-    fn a_node_speaks_of_the_processes_of_its_own_servers_and_says_since_when() {
+    fn local_processes_are_reported_with_start_time() {
         let mut state = cluster();
         let nginx = ProcessCheck::Name("nginx".to_owned());
         service(&mut state.rules).check.as_mut().unwrap().kind = CheckKind::Process(nginx.clone());
@@ -87,17 +87,17 @@ mod tests {
             said = words(&services, &states, &said, Duration::from_secs(second));
             said.values().map(|word| (word.seen, word.reason.to_string(), word.since_unix_ms)).next()
         };
-        let gone = || Some(ProcessState::Missing("no process is called nginx".to_owned()));
-        assert_eq!(says(1, None), None, "nobody has looked yet");
-        assert_eq!(says(2, Some(ProcessState::Runs(7))), Some((Finding::Up, "nginx runs, number 7".to_owned(), 2_000)));
-        assert_eq!(says(3, Some(ProcessState::Runs(8))), Some((Finding::Up, "nginx runs, number 8".to_owned(), 2_000)));
-        assert_eq!(says(4, gone()), Some((Finding::Down, "no process is called nginx".to_owned(), 4_000)));
+        let gone = || Some(ProcessState::Missing("no process named nginx".to_owned()));
+        assert_eq!(says(1, None), None, "not searched for yet");
+        assert_eq!(says(2, Some(ProcessState::Runs(7))), Some((Finding::Up, "nginx is running (PID 7)".to_owned(), 2_000)));
+        assert_eq!(says(3, Some(ProcessState::Runs(8))), Some((Finding::Up, "nginx is running (PID 8)".to_owned(), 2_000)));
+        assert_eq!(says(4, gone()), Some((Finding::Down, "no process named nginx".to_owned(), 4_000)));
         assert_eq!(says(5, gone()).unwrap().2, 4_000);
         assert_eq!(says(6, Some(ProcessState::Hidden("why".to_owned()))).unwrap().0, Finding::Unable);
     }
 
     #[test]
-    fn of_several_processes_all_must_run() {
+    fn all_processes_must_run() {
         let mut state = cluster();
         let [nginx, php] = ["nginx", "php-fpm"].map(|name| ProcessCheck::Name(name.to_owned()));
         service(&mut state.rules).check.as_mut().unwrap().kind = CheckKind::Process(nginx.clone());
@@ -113,6 +113,6 @@ mod tests {
         };
         assert_eq!(says(None), None);
         assert_eq!(says(Some(false)), Some((Finding::Down, "gone".to_owned())));
-        assert_eq!(says(Some(true)), Some((Finding::Up, "nginx runs, number 7; php-fpm runs, number 8".to_owned())));
+        assert_eq!(says(Some(true)), Some((Finding::Up, "nginx is running (PID 7); php-fpm is running (PID 8)".to_owned())));
     }
 }

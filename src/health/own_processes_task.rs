@@ -1,4 +1,4 @@
-//! Watches the processes that this node's services need, and says at once when one has ended.
+//! Watches the processes that this node's servers need, and reports an exit immediately.
 
 use super::{
     io::processes::{Process, WatchedProcess, find},
@@ -22,10 +22,11 @@ use std::{
 use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
 
-/// Looking for processes may take 1% of the time: where there are tens of thousands, looks are rarer.
+/// The pause between searches is at least this multiple of a search's duration, which limits them
+/// to 1% of the time.
 const SHARE: u32 = 100;
 
-/// Sends, on `out`, what this node says of its services whose check is of a process.
+/// Publishes the results of this node's process checks on `out`.
 pub async fn run(
     own: IpAddr,
     mut state: watch::Receiver<Arc<ClusterState>>,
@@ -43,7 +44,7 @@ pub async fn run(
         let words = words(&services.made, &processes.states, &former, clock.unix_now());
         for (target, Observation { seen: to, reason: why, .. }) in &words {
             if former.get(target).is_none_or(|word| word.seen != *to) {
-                tracing::info!(service = %target.service, real_server = %target.server, ?to, why = why.to_string(), "finding on the process of an own service changed");
+                tracing::info!(service = %target.service, real_server = %target.server, ?to, why = why.to_string(), "process check state changed");
             }
         }
         out.send_if_modified(|told| {
@@ -53,7 +54,7 @@ pub async fn run(
             }
             is_news
         });
-        // All arms are cancel-safe: a process that has ended stays so.
+        // All arms are cancel-safe: an exited process stays exited.
         tokio::select! {
             () = shutdown.cancelled() => return,
             changed = state.changed() => if changed.is_err() { return },
@@ -63,7 +64,7 @@ pub async fn run(
     }
 }
 
-/// Never returns without a time. Cancel-safe.
+/// Sleeps until `at`, or forever if it is `None`. Cancel-safe.
 async fn sleep_until(clock: &dyn Clock, at: Option<BootInstant>) {
     match at {
         Some(at) => sleep(at - clock.now()).await,
@@ -71,18 +72,18 @@ async fn sleep_until(clock: &dyn Clock, at: Option<BootInstant>) {
     }
 }
 
-/// The processes that are needed.
+/// The state of all required processes.
 #[derive(Default)]
 struct Processes {
-    /// What is known of each; nothing of one that is to be looked for at once.
+    /// A process without an entry is searched for immediately.
     states: BTreeMap<ProcessCheck, ProcessState>,
     running: BTreeMap<ProcessCheck, WatchedProcess>,
-    /// When those that are missing are looked for again.
+    /// Time of the next search for missing processes.
     next_look: Option<BootInstant>,
 }
 
 impl Processes {
-    /// Looks for processes of which nothing is known, and for missing ones if it is time.
+    /// Searches for processes without a state, and for missing ones if that is due.
     async fn look(&mut self, services: &BTreeMap<Target, OwnProcesses>, clock: &dyn Clock) {
         let needed: BTreeSet<&ProcessCheck> = services.values().flat_map(|own| &own.needed).map(|(process, _)| process).collect();
         self.states.retain(|process, _| needed.contains(process));
@@ -103,7 +104,7 @@ impl Processes {
         let interval = missing.map(|(_, interval)| *interval).min();
         let took = clock.now().saturating_since(begun);
         let next = interval.map(|interval| begun + interval.max(took * SHARE));
-        // News of others do not put a look off.
+        // Wakeups for other reasons do not postpone the search.
         self.next_look = next.map(|next| self.next_look.filter(|due| *due > begun).map_or(next, |due| due.min(next)));
     }
 
@@ -124,7 +125,7 @@ impl Processes {
         self.states.insert(process, state);
     }
 
-    /// The first that has ended. Cancel-safe.
+    /// Waits for the first process to exit. Cancel-safe.
     async fn ended(&self) -> ProcessCheck {
         let end = |(process, running)| {
             Box::pin(async move {
@@ -136,7 +137,7 @@ impl Processes {
         if ends.is_empty() { pending().await } else { select_all(ends).await.0 }
     }
 
-    /// Another process may do its work by now.
+    /// Triggers a new search, since another process may have replaced this one.
     fn forget(&mut self, process: &ProcessCheck) {
         self.running.remove(process);
         self.states.remove(process);

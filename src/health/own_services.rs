@@ -1,4 +1,4 @@
-//! What a real server's own agent knows first: that nobody listens any more where the checks ask. Pure.
+//! Detects that a local server's listening socket has closed, before any probe can.
 
 use crate::{
     clock::{BootInstant, BothClocks, unix_ms},
@@ -13,25 +13,26 @@ use std::{
     time::Duration,
 };
 
-/// For so long the agent's word goes before what the observers find. They ask at once because of it, and know by then. Without an end a server would stay
-/// out whose service has moved into a container, where this node's listen table does not show it.
+/// Time for which a closed socket overrides the observers. It also alarms them, so they have their
+/// own results by then. Without a limit, a service that moved into a container, where this node
+/// cannot see its socket, would stay out forever.
 const BELIEVED: Duration = Duration::from_secs(10);
 
-/// What this node says of its own services, by how it knows.
+/// This node's reports on its own servers, by source.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct OwnWords {
-    /// Against those whose socket is gone.
+    /// Servers whose listening socket has closed.
     pub sockets: Arc<BTreeMap<Target, Observation>>,
-    /// Of those whose check is of a process.
+    /// Results of process checks.
     pub processes: Arc<BTreeMap<Target, Observation>>,
-    /// Of those of which somebody has said something on this machine.
+    /// Servers with a local override.
     pub orders: Arc<BTreeMap<Target, Observation>>,
 }
 
 impl OwnWords {
-    /// All of them, one for each server.
+    /// Merges the sources into one report per server.
     pub fn all(&self) -> BTreeMap<Target, Observation> {
-        // Where both speak of a server, it is down without its socket.
+        // A closed socket takes precedence over a running process.
         let found = self.processes.iter().chain(self.sockets.iter());
         let mut all: BTreeMap<Target, Observation> = found.map(|(target, found)| (target.clone(), found.clone())).collect();
         for (target, ordered) in self.orders.iter() {
@@ -49,16 +50,16 @@ impl OwnWords {
     }
 }
 
-/// Something that follows from the rules and the members: it is worked out anew when either has changed, and not for a verdict.
+/// Caches a value derived from the configuration and the members. Verdict changes do not invalidate
+/// it.
 #[derive(Debug, Default)]
 pub(super) struct OfRules<T> {
     made_of: Option<(u64, BTreeMap<NodeName, NodeRecord>)>,
-    /// As it was last worked out.
     pub made: T,
 }
 
 impl<T> OfRules<T> {
-    /// Returns whether it was worked out anew.
+    /// Recomputes the value if its inputs have changed, and returns true if it did.
     pub fn renew(&mut self, state: &ClusterState, make: impl FnOnce() -> T) -> bool {
         let stands = |(revision, nodes): &(u64, _)| *revision == state.revision && *nodes == state.nodes;
         if self.made_of.as_ref().is_some_and(stands) {
@@ -69,7 +70,7 @@ impl<T> OfRules<T> {
     }
 }
 
-/// The servers whose agent this node's is, of those that are meant.
+/// The servers on this node that match `filter`.
 pub(super) fn servers_here(
     state: &ClusterState,
     own: IpAddr,
@@ -85,23 +86,23 @@ pub(super) fn servers_here(
     })
 }
 
-/// A service of this node, as its observers ask it by TCP or UDP.
+/// A server on this node that is checked over TCP or UDP.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OwnService {
-    /// By which of them.
     pub transport: Transport,
-    /// Where it is asked, and the VIPs, where a process may listen, too.
+    /// The checked address, followed by the VIPs, on which a process may also listen.
     pub places: Vec<SocketAddr>,
-    /// See [`asked_if_checked`].
+    /// The combined fingerprint of the server's checks.
     pub fingerprint: u32,
 }
 
-/// The services for which this node is a real server, and which are asked here by TCP or UDP.
+/// This node's servers that are checked over TCP or UDP.
 pub fn own_services(state: &ClusterState, own: IpAddr) -> BTreeMap<Target, OwnService> {
     let here = servers_here(state, own, Service::is_checked).filter_map(|(target, service, server)| {
         let mut asked =
             service.checks_of(server).filter_map(|check| Some((check.kind.transport()?, check_address(service, server, check))));
-        // A check that goes to another machine says nothing of this one's processes. Of several the first is enough: the observers find out of the others.
+        // A check of another address says nothing about local sockets. The first local check is
+        // enough; the observers cover the rest.
         let (transport, asked) = asked.find(|(_, asked)| server.address == asked.ip())?;
         let vips = state.rules.addresses_of(service).into_iter().map(|vip| SocketAddr::new(vip, asked.port()));
         let places = std::iter::once(asked).chain(vips).collect();
@@ -110,7 +111,7 @@ pub fn own_services(state: &ClusterState, own: IpAddr) -> BTreeMap<Target, OwnSe
     here.collect()
 }
 
-/// What was last seen of each service's socket.
+/// The last known state of each server's listening socket.
 #[derive(Debug, Default)]
 pub struct OwnSockets(BTreeMap<Target, SocketState>);
 
@@ -121,8 +122,8 @@ enum SocketState {
 }
 
 impl OwnSockets {
-    /// What this node says of its own services: those whose socket it has seen, and which is gone since a short while. `listens`: whether a process listens at
-    /// one of the places; `None` where that cannot be known.
+    /// Returns a "down" report for each socket that was listening and has closed recently.
+    /// `listens` returns `None` if it cannot tell.
     pub fn look(
         &mut self,
         services: &BTreeMap<Target, OwnService>,
@@ -136,7 +137,7 @@ impl OwnSockets {
                 (Some(false), Some(SocketState::Listening)) => {
                     let word = Observation {
                         seen: Finding::Down,
-                        reason: format!("no process listens at {} any more", service.places[0]).into(),
+                        reason: format!("no process listens on {} any more", service.places[0]).into(),
                         weight: None,
                         since_unix_ms: unix_ms(now.unix),
                         fingerprint: service.fingerprint,
@@ -169,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_socket_counts_as_gone_once_it_was_there_and_not_for_ever() {
+    fn closed_socket_is_reported_for_a_limited_time() {
         let place = "10.0.0.1:80".parse().unwrap();
         let services = BTreeMap::from([(
             target("web", "r1"),
@@ -197,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn an_order_adds_to_what_is_found_and_never_speaks_for_a_server_that_is_down() {
+    fn override_merges_but_never_revives_a_down_server() {
         let word = |seen, weight: Option<u16>, reason: &str| {
             let weight = weight.map(crate::model::Weight);
             let observation = Observation {
@@ -228,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn this_nodes_services_are_those_that_are_asked_here() {
+    fn only_local_servers_with_an_agent_are_watched() {
         let mut state = cluster();
         let r1 = server_of(&mut state.rules, "r1").address;
         let of =
@@ -241,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn a_service_has_the_socket_that_its_check_speaks_to() {
+    fn transport_follows_the_check() {
         let mut state = cluster();
         let own = server_of(&mut state.rules, "r1").address;
         let by_udp = StepsCheck { transport: Transport::Udp, tls: None, steps: Vec::new() };

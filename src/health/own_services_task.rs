@@ -1,4 +1,4 @@
-//! Watches whether the processes still listen that this node's services need, and says so at once when one is gone.
+//! Polls the listening sockets of this node's servers, and reports a closed one immediately.
 
 use super::{
     io::listeners::Listeners,
@@ -13,14 +13,16 @@ use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
 
-/// A socket takes some microseconds to look up. The kernel would also tell of each socket that is closed, which costs every connection of a busy server.
+/// A lookup takes microseconds. Subscribing to socket close events instead would cost something for
+/// every connection of a busy server.
 const EVERY: Duration = Duration::from_millis(40);
-/// Looking may take 0.5% of the time: where there are thousands of services, looks are rarer.
+/// The pause between polls is at least this multiple of a poll's duration, which limits them to
+/// 0.5% of the time.
 const SHARE: u32 = 200;
-/// A kernel that does not answer is asked again after this time.
+/// Retry delay after a sock_diag error.
 const REST: Duration = Duration::from_secs(60);
 
-/// Sends, on `out`, what this node says against its own services.
+/// Publishes the closed sockets of this node's servers on `out`.
 pub async fn run(
     own: IpAddr,
     mut state: watch::Receiver<Arc<ClusterState>>,
@@ -64,14 +66,14 @@ pub async fn run(
         let wait = match &trouble {
             Some(error) => {
                 if let Some(times) = troubles.due(&(), &error.to_string(), begun) {
-                    tracing::warn!(%error, times, "cannot see which processes listen here: a service that ends is noticed by its checks alone");
+                    tracing::warn!(%error, times, "cannot list local listening sockets: a stopped service is only detected by its health checks");
                 }
                 listeners = None;
                 REST
             }
             None => EVERY.max(clock.now().saturating_since(begun) * SHARE),
         };
-        // Both arms are cancel-safe: what is not seen now is seen by the next look.
+        // All arms are cancel-safe: the next pass polls everything again.
         tokio::select! {
             () = shutdown.cancelled() => return,
             changed = state.changed(), if services.made.is_empty() => if changed.is_err() { return },

@@ -1,6 +1,9 @@
-//! Whether it is a vote that this node finds servers down. It is none while the node runs late, nor while it alone fails on nearly all that it asks: then the
-//! fault is its own, and others observe in its place, if there are enough of them. Nor is it where the node has no route to a server. A node that runs late has a
-//! vote all the same on a server that nobody else can ask, once it has found it down for a while. That it finds a server up always counts. Pure.
+//! Decides when this node abstains from voting servers down. Its "up" votes always count.
+//!
+//! It abstains while its timers run late, or while nearly all of its probes fail and other
+//! observers' do not, provided that enough other members can replace it. It also abstains for a
+//! server to which it has no route. A late node still votes on a server that no other node can
+//! check, once the failure has lasted long enough.
 
 use super::assign::{Assignment, Assignments};
 use crate::{
@@ -11,40 +14,41 @@ use crate::{
 };
 use std::{collections::BTreeMap, mem::take, time::Duration};
 
-/// A failure makes the others ask at once. What they do not find in so long is no fault of the servers.
+/// A failure makes the other observers probe at once. If they still see none after this long, the
+/// fault is local.
 const SETTLED: Duration = Duration::from_secs(5);
-/// One server that fails here alone is behind a path that is broken, which says nothing of the others.
+/// Minimum number of failing servers. A single one only indicates one broken path.
 const FEWEST: usize = 2;
-/// Of many servers that fail so many are compared with what others find.
+/// Number of failing servers sampled for comparison with other observers.
 const COMPARED: usize = 20;
-/// A node that runs late has a vote on a server that nobody else can ask once it has found it down for so many times as long as a failure takes to count
-/// otherwise, and for [`SHORTEST`] at least.
+/// If no other node can check a server, a late node votes it down after this multiple of the normal
+/// detection time, and no sooner than [`MIN_LATE_VOTE_DELAY`].
 const LASTING: u32 = 5;
-/// See [`LASTING`].
+/// See [`LATE_VOTE_FACTOR`].
 const SHORTEST: Duration = Duration::from_secs(10);
 
-const LATE: &str = "it runs late by its own clock";
-const ALONE: &str = "it alone fails on nearly all that it asks";
+const LATE: &str = "this node's timers run late";
+const ALONE: &str = "nearly all probes fail from this node only";
 
-/// What this node finds, and what others do.
+/// The inputs of [`Abstention::step`].
 #[derive(Clone, Copy, Debug)]
 pub struct OwnFindings<'a> {
-    /// This node.
     pub me: &'a NodeName,
-    /// What it finds.
+    /// This node's observations.
     pub own: &'a BTreeMap<Target, Observation>,
-    /// What it asks for that.
     pub assignments: &'a Assignments,
-    /// What all nodes say as observers.
+    /// The observations of all nodes.
     pub heard: &'a ObserverReports<'a>,
-    /// Its probes start late.
+    /// True if this node's probes start late.
     pub runs_late: bool,
-    /// Others can observe in its place. Without them every vote is needed, also a doubtful one.
+    /// True if other members can replace this node. Otherwise every vote is needed, even a doubtful
+    /// one.
     pub others_suffice: bool,
 }
 
 impl OwnFindings<'_> {
-    /// The servers that this node finds down and nobody else can ask, and for how long it must find that before it is a vote though the node runs late.
+    /// The servers that this node finds down and no other node can check, each with the delay
+    /// before a late node may vote on it.
     fn only_here(&self) -> impl Iterator<Item = (Target, Duration)> {
         let down = self.own.iter().filter(|(_, found)| found.seen == Finding::Down);
         down.filter_map(move |(target, found)| {
@@ -60,22 +64,25 @@ impl OwnFindings<'_> {
     }
 }
 
-/// For each server that a node which runs late finds down: from when on that is a vote, and whether it is one by now.
+/// By server: the time from which a late node's "down" is a vote, and whether that time has come.
 type Lasting = BTreeMap<Target, (BootInstant, bool)>;
 
-/// See the file's first line.
+/// Tracks whether this node abstains, and why.
 #[derive(Clone, Debug, Default)]
 pub struct OwnVote {
-    /// Since when it alone fails on nearly all that it asks.
+    /// Since when nearly all probes have failed from this node only.
     fails_since: Option<BootInstant>,
-    /// What the others are told instead of a failure while it has no vote, why, and since when, in Unix milliseconds.
+    /// While abstaining: the state published instead of `Down`, the reason, and the start in Unix
+    /// milliseconds.
     lost: Option<(Finding, &'static str, u64)>,
-    /// While it runs late, the servers that it finds down and nobody else can ask: they would get traffic for as long as it does.
+    /// Failed servers that only this late node can check. Without an exception they would get
+    /// traffic for as long as it runs late.
     lasting: Lasting,
 }
 
 impl OwnVote {
-    /// Takes in what is found now. Returns whether [`OwnVote::told`] says something else of the same findings.
+    /// Updates the state. Returns true if [`Abstention::apply`] now gives a different result for
+    /// the same observations.
     pub fn step(&mut self, findings: &OwnFindings<'_>, now: BothClocks) -> bool {
         let fails_alone = findings.others_suffice && fails_alone(findings);
         self.fails_since = fails_alone.then(|| self.fails_since.unwrap_or(now.boot));
@@ -99,23 +106,24 @@ impl OwnVote {
         has_changed || !votes(&former).eq(votes(&self.lasting))
     }
 
-    /// Why this node has no vote; `None`: it has one.
+    /// The reason for abstaining, or `None` if this node votes.
     pub fn lost(&self) -> Option<&'static str> {
         self.lost.map(|(_, why, _)| why)
     }
 
-    /// When [`OwnVote::step`] is due though nothing has changed.
+    /// The next time at which [`Abstention::step`] must run even without a change.
     pub fn deadline(&self) -> Option<BootInstant> {
         let settled = self.fails_since.filter(|_| self.lost.is_none()).map(|since| since + SETTLED);
         let lasting = self.lasting.values().filter(|(_, is_vote)| !is_vote).map(|(from, _)| *from);
         settled.into_iter().chain(lasting).min()
     }
 
-    /// What the others are told of what this node finds. It goes on asking, and so do those directors by themselves that go by what they find.
+    /// The observations to gossip. Probing continues while abstaining, and a director still acts on
+    /// its own unfiltered results.
     pub fn told<'a>(&'a self, own: &'a BTreeMap<Target, Observation>) -> impl Iterator<Item = (Target, Observation)> + 'a {
         own.iter().map(|(target, found)| {
-            // An answer that came is proof, whoever has asked. Who cannot ask at all says so.
-            // Where another check of the server fails for a reason of its own, it is down whatever the route.
+            // A response is proof regardless of who received it, so only `Down` is replaced. If
+            // another check fails for a different reason, the server is down whatever the route.
             let is_unreached = found.seen == Finding::Down && found.reason.causes().iter().all(|cause| **cause == Cause::NoRoute);
             let no_route = is_unreached.then(|| (Finding::Unable, Reason::from(Cause::NoRoute), found.since_unix_ms));
             let lost = self.lost.filter(|_| self.lasting.get(target).is_none_or(|(_, is_vote)| !is_vote));
@@ -132,12 +140,12 @@ impl OwnVote {
     }
 }
 
-/// Of which servers what is found is a vote by now.
+/// The servers on which a late node votes by now.
 fn votes(lasting: &Lasting) -> impl Iterator<Item = &Target> {
     lasting.iter().filter(|(_, (_, is_vote))| *is_vote).map(|(target, _)| target)
 }
 
-/// Almost always few servers are down, and then only they are counted.
+/// Returns true if nearly all probes fail here while other observers find those servers up.
 fn fails_alone(findings: &OwnFindings<'_>) -> bool {
     let OwnFindings { me, own, heard, .. } = findings;
     let down = || own.iter().filter(|(_, found)| found.seen == Finding::Down);
@@ -147,7 +155,7 @@ fn fails_alone(findings: &OwnFindings<'_>) -> bool {
     }
     let compared = down().step_by(failing.div_ceil(COMPARED));
     let are_up: Vec<bool> = compared.map(|(target, found)| others_find_up(me, heard, target, found.fingerprint)).collect();
-    // Servers that are down for others, too, say nothing of this node.
+    // Servers that are also down for others say nothing about this node.
     let alone = failing * are_up.iter().filter(|is_up| **is_up).count() / are_up.len();
     alone >= FEWEST && is_nearly_all(alone, asked - failing + alone)
 }
@@ -166,7 +174,7 @@ mod tests {
 
     const NO_ROUTE: &str = "no route from this node";
 
-    /// What a node finds of servers, a letter each: `+` up, `?` suspect, `-` down, `x` cannot ask.
+    /// Builds observations from one letter per server: `+` up, `?` suspect, `-` down, `x` unable.
     fn found(letters: &str) -> BTreeMap<Target, Observation> {
         let of = |(number, letter)| {
             let seen = match letter {
@@ -185,7 +193,8 @@ mod tests {
         BothClocks { boot: BootInstant::from_boot(Duration::from_secs(100 + seconds)), unix: Duration::from_secs(seconds) }
     }
 
-    /// What d1 is told to have lost its vote for, in each second in which it and two others find this.
+    /// The reason for which d1 abstains in each second, given the results of d1 and two other
+    /// nodes.
     fn lost(seconds: &[[&str; 3]], runs_late: bool) -> Vec<Option<&'static str>> {
         let names = ["d1", "d2", "r9"].map(|node| node.parse::<NodeName>().unwrap());
         let mut vote = OwnVote::default();
@@ -204,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn who_alone_fails_on_nearly_all_for_a_while_has_no_vote_until_it_does_not() {
+    fn lone_failures_cause_abstention_until_they_end() {
         let blind = ["---", "+++", "+++"];
         let seconds = [[blind; 6].as_slice(), &[["--+", "+++", "+++"], blind]].concat();
         assert_eq!(lost(&seconds, false), [None, None, None, None, None, Some(ALONE), None, None]);
@@ -213,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_nobody_to_take_its_place_keeps_its_vote() {
+    fn irreplaceable_observer_keeps_its_vote() {
         let (me, own, heard) = ("d1".parse::<NodeName>().unwrap(), found("---"), ObserverReports::new());
         let (assignments, others_suffice) = (&BTreeMap::new(), false);
         let findings = OwnFindings { me: &me, own: &own, assignments, heard: &heard, runs_late: true, others_suffice };
@@ -224,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_late_node_finds_for_long_is_a_vote_where_nobody_else_can_ask() {
+    fn late_sole_observer_votes_after_a_delay() {
         let (me, other): (NodeName, NodeName) = ("d1".parse().unwrap(), "d2".parse().unwrap());
         let asked = |interval| Assignment {
             address: "10.0.0.1:80".parse().unwrap(),
@@ -240,7 +249,8 @@ mod tests {
         let own = found("---");
         let assignments: Assignments = own.keys().cloned().zip([1, 1, 2].map(|interval| asked(interval).into())).collect();
         let mut vote = OwnVote::default();
-        // What d2 finds, and when: of which servers d1 says that they are down, whether that is news, and when there may be some.
+        // d2's results and the time, then d1's down votes, whether they changed, and the next
+        // deadline.
         for (others, second, expected) in [
             ("xxx", 0, ("...", true, Some(10))),
             ("xxx", 9, ("...", false, Some(10))),
@@ -262,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_that_others_do_not_find_up_either_and_single_paths_cost_no_vote() {
+    fn shared_failures_and_single_paths_keep_the_vote() {
         for letters in [
             ["---", "---", "+++"],
             ["---", "???", "+++"],
@@ -280,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn the_others_are_told_why_and_since_when_and_who_cannot_ask_keeps_its_reason() {
+    fn abstention_replaces_only_down_observations() {
         let own = found("--x+");
         let vote = OwnVote { lost: Some((Finding::Unable, ALONE, 12)), ..OwnVote::default() };
         let told: Vec<_> = vote.told(&own).map(|(_, told)| (told.seen, told.reason.to_string(), told.since_unix_ms)).collect();
@@ -294,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_no_route_to_a_server_cannot_ask_it_and_votes_on_the_others() {
+    fn missing_route_abstains_for_that_server_only() {
         let mut own = found("--?");
         own.values_mut().skip(1).for_each(|found| found.reason = Reason::from(Cause::NoRoute).labelled("/ready"));
         let vote = OwnVote::default();
@@ -303,9 +313,9 @@ mod tests {
         assert_eq!(told, [(Finding::Down, "refused".to_owned(), 7), (Finding::Unable, NO_ROUTE.to_owned(), 7), suspected]);
         let late = OwnVote { lost: Some((Finding::Late, LATE, 12)), ..OwnVote::default() };
         let told: Vec<_> = late.told(&own).map(|(_, told)| told.seen).collect();
-        assert_eq!(told, [Finding::Late, Finding::Unable, Finding::Suspect], "it could not ask either if it did not run late");
+        assert_eq!(told, [Finding::Late, Finding::Unable, Finding::Suspect], "no route takes precedence over running late");
         own.values_mut()
             .for_each(|found| found.reason = [Cause::Refused, Cause::NoRoute].map(Reason::from).into_iter().collect());
-        assert!(vote.told(&own).eq(own.clone()), "by one of its checks it is really down");
+        assert!(vote.told(&own).eq(own.clone()), "another check really fails");
     }
 }

@@ -1,4 +1,4 @@
-//! Observations with the same reason share one copy of it. Pure.
+//! Interns reasons, so that equal ones share one allocation.
 
 use crate::verdict::Reason;
 use std::collections::BTreeSet;
@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_same_text_is_held_once_and_not_all_texts_for_ever() {
+    fn equal_reasons_are_shared_and_cache_is_bounded() {
         let mut reasons = Reasons::default();
         let [first, other, again] = ["refused", "reset", "refused"].map(|text| reasons.share(text.into()));
         assert!(std::ptr::eq(first.cause(), again.cause()) && other == "reset");

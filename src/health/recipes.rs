@@ -1,5 +1,4 @@
-//! The dialogues of the protocols that a check can name: what is sent, and what a healthy server
-//! responds. Pure.
+//! The built-in protocol checks: what each sends, and which responses count as healthy.
 
 pub mod conversation;
 mod ldap;
@@ -23,29 +22,28 @@ pub struct Occasion<'a> {
     pub local: SocketAddr,
     /// The address at which the server is probed.
     pub server: SocketAddr,
-    /// The password, if the check has one.
     pub password: Option<&'a [u8]>,
-    /// The secret that the observer shares with the server, if the check has one.
+    /// The RADIUS shared secret, if the check has one.
     pub secret: Option<&'a [u8]>,
-    /// Random bytes, so that an answer is known to be one to this probe.
+    /// Random bytes that tie a response to this probe.
     pub chance: [u8; 16],
-    /// Without `starttls`, use a database's TLS if it offers it, as its own client does.
+    /// Without `starttls`, use a database's TLS if it is offered, as its own client does.
     pub prefers_tls: bool,
-    /// The number of default user names given up on: see [`Conversation::wants_another_name`].
+    /// Selects the default user name; see [`Conversation::wants_another_name`].
     pub names_spent: u8,
 }
 
 impl Occasion<'_> {
-    /// The first probe of a server, without credentials or chance.
+    /// Parameters without credentials or randomness.
     pub const fn plain(local: SocketAddr, server: SocketAddr) -> Self {
         Self { local, server, password: None, secret: None, chance: [7; 16], prefers_tls: false, names_spent: 0 }
     }
 }
 
-/// The observer's name where a protocol wants one.
+/// The client name, where a protocol needs one.
 const NAME: &str = "lvs-agent";
 
-/// One probe's dialogue. `None` for gRPC, which is spoken by HTTP/2.
+/// Creates the state machine for one probe. Returns `None` for gRPC, which runs over HTTP/2.
 pub fn conversation<'a>(check: &'a ProtocolCheck, occasion: &Occasion<'a>) -> Option<Box<dyn Conversation + 'a>> {
     let login = check.user.as_deref().zip(occasion.password);
     Some(match check.protocol {

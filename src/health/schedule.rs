@@ -1,9 +1,12 @@
-//! When an observer probes: the observers of a target take turns, so that together they notice sooner than each alone.
+//! Probe timing. The observers of a target use staggered slots, so that together they detect a
+//! failure sooner than each alone.
 //!
-//! Observer i of k probes i·T/k into its period T, counted on Unix time, which nodes share roughly. So one of them notices a crash within T/k. The period is the
-//! check's interval, or longer where more than five observe, so that T/k is never less than a fifth of the interval.
-//! Clocks that differ spoil the turns and nothing else: the next probe of an observer starts more than half an interval after the last one, and at most a period
-//! later than that, whatever the clock says.
+//! Observer i of k probes at i·T/k within its period T, measured in Unix time, so one of them sees
+//! a crash within T/k without any coordination. The period is the check's interval, stretched for
+//! more than five observers so that T/k is at least a fifth of the interval.
+//!
+//! Clock skew only spoils the staggering. Whatever the clock says, an observer's next probe starts
+//! more than half an interval after its last, and at most one period later than that.
 
 use crate::{
     clock::{BootInstant, BothClocks},
@@ -11,31 +14,32 @@ use crate::{
 };
 use std::time::Duration;
 
-/// The longest wait before a failed probe is repeated.
+/// Upper limit of the default retry delay.
 const HURRY: Duration = Duration::from_millis(100);
-/// All observers of a target together probe no more often in an interval than so many that probe once each.
+/// Maximum probes per interval from all observers of a healthy target together.
 const BUDGET: u32 = 5;
-/// In so many moments of a second, or of a shorter interval, probes begin: who asks hundreds of servers wakes up once for several of them. Three or five observers take turns in the same moments.
+/// Start times per second, or per interval if that is shorter. Batching lets an observer of
+/// hundreds of servers wake up less often. 15 is divisible by both three and five observers.
 const SLOTS: u128 = 15;
 
-/// The time from the start of a failed probe, or of the last probe before an alarm, to the start of the next one. If the probe took longer, the next
-/// one follows at once.
+/// The default time from the start of a failed probe, or of the last probe before an alarm, to the
+/// next start. If the probe took longer, the next follows immediately.
 pub fn hurry(interval: Duration) -> Duration {
     (interval / 10).min(HURRY)
 }
 
-/// How long a server may take to answer whose node has just fallen silent.
+/// The probe timeout for a server whose node has just become unreachable.
 pub fn hasty(timeout: Duration) -> Duration {
     timeout / 5
 }
 
-/// The time from one turn of an observer to its next, where so many observe.
+/// The time between two slots of one observer, given the number of observers.
 pub fn period(interval: Duration, observers: usize) -> Duration {
     interval * u32::try_from(observers).unwrap_or(u32::MAX).max(BUDGET) / BUDGET
 }
 
-/// Where in its period this observer's turn is. It differs from the turns of the other observers, and its own turns for all it asks are spread over the moments of `SLOTS`.
-/// `asked`: the check's fingerprint.
+/// This observer's offset within its period. It differs between the observers of a target, and the
+/// fingerprint spreads different targets over the `SLOTS`.
 pub fn phase(asked: u32, period: Duration, position: usize, of: usize) -> Duration {
     let slots = SLOTS * u128::from(period.as_secs().max(1));
     let slot = u128::from(stable_hash(&asked.to_be_bytes())) % slots;
@@ -44,8 +48,9 @@ pub fn phase(asked: u32, period: Duration, position: usize, of: usize) -> Durati
     duration((period * slot / slots + turn) % period)
 }
 
-/// The first turn that comes more than half an interval after `last`, the start of the last probe. After an alarm, when all have probed at the same time, the
-/// first of them probes again as soon as if they were few.
+/// The first slot more than half an interval after `last`, the start of the last probe. Using the
+/// interval rather than the period avoids a long gap after an alarm has made all observers probe at
+/// once.
 pub fn next_turn(last: BootInstant, now: BothClocks, interval: Duration, period: Duration, phase: Duration) -> BootInstant {
     let last_unix = now.unix.saturating_sub(now.boot - last);
     let earliest = nanos(last_unix) + nanos(interval / 2) + 1;
@@ -54,7 +59,7 @@ pub fn next_turn(last: BootInstant, now: BothClocks, interval: Duration, period:
     last + duration(nanos(interval / 2) + 1 + to_turn)
 }
 
-/// Never zero, so that it may be divided by.
+/// At least 1, so that it can be a divisor.
 fn nanos(duration: Duration) -> u128 {
     duration.as_nanos().max(1)
 }
@@ -70,7 +75,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_gap_is_more_than_half_an_interval_and_at_most_a_period_longer(
+        fn gap_is_bounded_for_any_clock(
             interval_ms in 1_u64..60_000, position in 0_usize..20, of in 1_usize..21, asked: u32,
             boot_ns in 0_u64..1 << 60, unix_ns in 0_u64..1 << 61, ago_ns in 0_u64..1 << 40,
         ) {
@@ -83,7 +88,7 @@ mod tests {
         }
 
         #[test]
-        fn observers_with_the_same_time_take_equal_turns_of_a_fifth_of_the_interval_at_least(
+        fn synchronised_observers_are_evenly_staggered(
             of in 1_usize..20, asked: u32, unix_ms in 1_u64 << 40..1 << 41,
         ) {
             let interval = Duration::from_secs(1);
@@ -103,14 +108,14 @@ mod tests {
         }
 
         #[test]
-        fn turns_once_taken_are_kept(asked: u32, position in 0_usize..3, of in 3_usize..20, unix_ms in 1_u64 << 40..1 << 41) {
+        fn slots_do_not_drift(asked: u32, position in 0_usize..3, of in 3_usize..20, unix_ms in 1_u64 << 40..1 << 41) {
             let interval = Duration::from_secs(1);
             let period = period(interval, of);
             let phase = phase(asked, period, position, of);
             let start = BootInstant::from_boot(Duration::from_secs(500));
             let at = |boot: BootInstant| BothClocks { boot, unix: Duration::from_millis(unix_ms) + (boot - start) };
             let first = next_turn(start, at(start), interval, period, phase);
-            // A timer fires a little late; that must not push later turns back.
+            // A timer that fires late must not shift later slots.
             let late = first + Duration::from_millis(3);
             prop_assert_eq!(next_turn(late, at(late), interval, period, phase) - first, period);
         }

@@ -1,4 +1,5 @@
-//! The messages between worker and script runner, and how the end of a script becomes the result of a probe. Pure.
+//! The messages between the worker and the script runner, and the mapping from a script's exit to a
+//! probe result.
 
 use super::hysteresis::Grade;
 use crate::model::{
@@ -9,45 +10,41 @@ use crate::verdict::{Cause, Reason};
 use serde::{Deserialize, Serialize};
 use std::{net::SocketAddr, time::Duration};
 
-/// Longest request to run a script: its arguments, or an event, and less than half a kilobyte besides.
+/// Maximum size of a request: the arguments or an event, plus under 512 bytes.
 pub const MAX_RUN_BYTES: usize = 16 << 10;
-/// Longest report.
 pub const MAX_REPORT_BYTES: usize = 4 << 10;
-/// Longest timeout, as the cluster file has it.
+/// The longest timeout that a cluster file allows.
 pub const MAX_TIMEOUT: Duration = Duration::from_secs(3600);
-/// Most characters of a script's first line that are kept.
+/// Maximum characters kept of a script's first line.
 pub const MAX_LINE_CHARS: usize = 120;
 
-/// Why a script check is not run where agent.toml has no `[scripts]`.
-pub const OFF: &str = "script checks are off on this node: [scripts] in agent.toml";
-/// Why no script check is run once the runner has ended. The guard cannot start it again, because it has given up the rights for that.
-pub const GONE: &str = "the script runner is gone: restart the agent";
+/// The reason given when agent.toml has no `[scripts]`.
+pub const OFF: &str = "script checks are disabled on this node: add [scripts] to agent.toml";
+/// The reason given after the runner has exited. The guard cannot restart it, having dropped the
+/// necessary privileges.
+pub const GONE: &str = "the script runner has exited: restart the agent";
 
-/// The run that a report is about. The runner outlives workers, so each worker draws a number of its own.
+/// Identifies a run. The runner outlives workers, so the ID includes the worker.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct RunId {
-    /// A random number, drawn when the worker started.
+    /// Chosen at random when the worker starts.
     pub life: u64,
-    /// The number of the run, counted by that worker.
+    /// Sequence number within that worker.
     pub number: u64,
 }
 
-/// The request to run one script once.
+/// A request to run a script once.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ScriptRun {
-    /// Comes back in the report.
+    /// Echoed in the report.
     pub id: RunId,
-    /// The script.
     pub script: ScriptName,
-    /// Its arguments.
     pub args: Vec<String>,
-    /// The script is killed after this time.
     pub timeout: Duration,
-    /// What it is run for.
     pub subject: ScriptSubject,
 }
 
-/// What a script is run for; its environment says so.
+/// The purpose of a run, which determines the script's environment.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum ScriptSubject {
     /// A real server.
@@ -59,16 +56,16 @@ pub enum ScriptSubject {
         /// `LVS_SERVER`
         server: ServerName,
     },
-    /// The node itself: a track, `LVS_TRACK`.
+    /// A track of this node, in `LVS_TRACK`.
     Track(TrackName),
-    /// Something that has happened. Such a script has no arguments.
+    /// An event notification. The script gets no arguments.
     Event(Event),
-    /// A VIP group that this node has taken, or let go of, or several that move together.
+    /// A state change of a VIP group or sync group on this node.
     Move(GroupMove),
 }
 
 impl ScriptSubject {
-    /// The variables that tell it to the script.
+    /// The script's environment variables.
     pub fn variables(&self) -> Vec<(&'static str, String)> {
         match self {
             ScriptSubject::Server { address, service, server } => vec![
@@ -100,42 +97,40 @@ impl ScriptSubject {
 }
 
 impl ScriptRun {
-    /// Whether it stays within what a cluster file may say. The runner has rights that the worker lacks, so it checks this itself.
+    /// Returns true if the request is within the limits of a cluster file. The runner validates
+    /// this itself because it has privileges that the worker lacks.
     pub fn is_proper(&self) -> bool {
         self.args.len() <= MAX_ARGS && self.args.iter().all(|arg| is_script_arg(arg)) && self.timeout <= MAX_TIMEOUT
     }
 }
 
-/// The runner's first message: it is ready, or why not.
+/// The runner's first message: success, or its startup error.
 pub type RunnerReady = Result<(), String>;
 
 /// How a script ended.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum ScriptEnd {
-    /// By itself, with this code.
     Exited(i32),
-    /// By this signal.
+    /// Killed by this signal.
     Killed(i32),
-    /// It was killed for taking too long.
     TimedOut,
-    /// It was not run, for want of something that may be there again soon.
+    /// Not run because of a transient resource shortage.
     NotNow(String),
-    /// It cannot be run on this node until an operator changes something; the text says what, and where.
+    /// Cannot run until an operator fixes what the text describes.
     Unable(String),
 }
 
-/// How a run ended.
+/// The result of a run.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct ScriptReport {
-    /// The run.
     pub id: RunId,
-    /// How it ended.
     pub ended: ScriptEnd,
-    /// The first line that the script wrote, see [`FirstLine`].
+    /// The script's first output line; see [`FirstLine`].
     pub line: String,
 }
 
-/// The result of a probe by script. The first line of a script that passes is left out, because it may differ each time.
+/// Converts a script's exit to a probe result. The output of a passing script is dropped, since it
+/// may differ on every run.
 pub fn judged(ended: ScriptEnd, line: &str, timeout: Duration) -> (Grade, Reason) {
     let detail = if line.is_empty() { String::new() } else { format!(": {line}") };
     let (grade, cause) = match ended {
@@ -149,13 +144,14 @@ pub fn judged(ended: ScriptEnd, line: &str, timeout: Duration) -> (Grade, Reason
     (grade, cause.into())
 }
 
-/// The weight that the end of a script tells, as keepalived's `misc_dynamic` has it: two less than a code from 2 to 255.
+/// The weight encoded in an exit code, as with keepalived's `misc_dynamic`: codes 2 to 255 mean
+/// weights 0 to 253.
 pub fn told_weight(ended: &ScriptEnd) -> Option<Weight> {
     let ScriptEnd::Exited(code @ 2..=255) = ended else { return None };
     u16::try_from(code - 2).ok().map(Weight)
 }
 
-/// Reads the output of a script, and keeps the first line that is not blank, up to [`MAX_LINE_CHARS`].
+/// Keeps the first non-blank line of a script's output, up to [`MAX_LINE_CHARS`].
 #[derive(Clone, Debug, Default)]
 pub struct FirstLine {
     bytes: Vec<u8>,
@@ -163,10 +159,9 @@ pub struct FirstLine {
 }
 
 impl FirstLine {
-    /// UTF-8 has four bytes a character at the most.
+    /// A UTF-8 character has at most four bytes.
     const MAX_BYTES: usize = 4 * MAX_LINE_CHARS;
 
-    /// The next bytes.
     pub fn take(&mut self, bytes: &[u8]) {
         for &byte in bytes {
             if self.complete {
@@ -202,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_line_that_is_not_blank_is_told_however_it_arrives() {
+    fn first_non_blank_line_is_kept() {
         assert_eq!(line(&[b"replica is 40 s behind\nmore\n"]), "replica is 40 s behind");
         assert_eq!(line(&[b"\n \r\n", b"  a", b"b \r\n", b"c"]), "ab");
         assert_eq!(line(&[b"no end"]), "no end");
@@ -213,7 +208,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_output_takes_much_memory_or_spoils_a_terminal(pieces in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..200), 0..20)) {
+        fn output_is_bounded_and_sanitised(pieces in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..200), 0..20)) {
             let mut line = FirstLine::default();
             pieces.iter().for_each(|piece| line.take(piece));
             prop_assert!(line.bytes.len() <= FirstLine::MAX_BYTES);
@@ -222,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_script_is_judged_by_its_exit_and_its_first_line_says_why() {
+    fn exit_decides_and_first_line_explains() {
         let timeout = Duration::from_millis(500);
         let judged = |ended, line: &str| judged(ended, line, timeout);
         for (ended, line, grade, what) in [
@@ -231,7 +226,7 @@ mod tests {
             (ScriptEnd::Exited(1), "", Grade::Failed, "exit 1"),
             (ScriptEnd::Killed(11), "", Grade::Failed, "killed by signal 11"),
             (ScriptEnd::TimedOut, "waiting", Grade::Failed, "timeout after 500 ms: waiting"),
-            (ScriptEnd::NotNow("too many".to_owned()), "", Grade::NotAsked, "not asked: too many"),
+            (ScriptEnd::NotNow("too many".to_owned()), "", Grade::NotAsked, "probe skipped: too many"),
             (ScriptEnd::Unable(OFF.to_owned()), "", Grade::Unable, OFF),
         ] {
             let (judged_grade, reason) = judged(ended, line);
@@ -240,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_code_from_2_on_is_a_weight_of_two_less() {
+    fn exit_codes_from_2_are_weights() {
         let told = [0, 1, 2, 12, 255, 256, -1].map(|code| told_weight(&ScriptEnd::Exited(code)).map(|weight| weight.0));
         assert_eq!(told, [None, None, Some(0), Some(10), Some(253), None, None]);
         assert_eq!(told_weight(&ScriptEnd::Killed(9)), None);
@@ -261,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_order_and_report_fit_and_others_are_refused() {
+    fn largest_messages_fit_and_invalid_ones_are_refused() {
         let arg = "a".repeat(256);
         let longest = order(vec![arg.clone(); MAX_ARGS], MAX_TIMEOUT);
         assert!(longest.is_proper() && codec::encode(&longest, MAX_RUN_BYTES).is_ok());

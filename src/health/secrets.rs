@@ -12,7 +12,7 @@ const MIN_MASKED_BYTES: usize = 4;
 /// This much of the start of a longer word is masked too, since servers truncate what they echo.
 const MASKED_PREFIX_BYTES: usize = 8;
 
-/// A value, or the requirement that the file does not meet. That never quotes the content.
+/// A value, or the requirement that the file fails. The error never quotes the contents.
 pub type FileValue<T> = Result<T, String>;
 
 /// The first line.

@@ -1,4 +1,4 @@
-//! What the checks of a target find together, where it has several: a server must pass all of them. Pure.
+//! Combines the results of a target's checks. A server must pass all of them.
 
 use super::assign::{Assignment, TargetCheck};
 use crate::{
@@ -8,12 +8,12 @@ use crate::{
 };
 use std::collections::BTreeMap;
 
-/// What each check finds, of targets that have several.
+/// The latest observation of each check, for targets that have several.
 #[derive(Debug, Default)]
 pub(super) struct FoundByCheck(BTreeMap<TargetCheck, Observation>);
 
 impl FoundByCheck {
-    /// Takes in what a check finds. Returns what is told of the target, which is the same where it has one check alone; `None`: nothing yet.
+    /// Records one check's observation and returns the target's combined one, if there is one yet.
     pub(super) fn take(&mut self, asked: &TargetCheck, found: Observation, assignment: &Assignment) -> Option<Observation> {
         if assignment.further.is_empty() {
             return Some(found);
@@ -22,7 +22,7 @@ impl FoundByCheck {
         self.told(&asked.target, assignment)
     }
 
-    /// What is told of a target that has several checks.
+    /// The combined observation of a target with several checks.
     pub(super) fn told(&self, target: &Target, assignment: &Assignment) -> Option<Observation> {
         if assignment.further.is_empty() {
             return None;
@@ -31,20 +31,21 @@ impl FoundByCheck {
         together(assignment, &(0..=assignment.further.len()).map(found).collect::<Vec<_>>())
     }
 
-    /// Forgets what a check has found that is not made any more.
+    /// Forgets a check that is no longer assigned.
     pub(super) fn forget(&mut self, asked: &TargetCheck) {
         self.0.remove(asked);
     }
 }
 
-/// One finding for several: the worst of them, with the reasons of all that have it.
+/// The worst state, with the reasons of all checks in that state.
 pub(super) fn worst(found: Vec<(Finding, Reason)>) -> (Finding, Reason) {
     let bad = [Finding::Down, Finding::Unable, Finding::Suspect];
     let worst = bad.into_iter().find(|bad| found.iter().any(|(seen, _)| seen == bad)).unwrap_or(Finding::Up);
     (worst, found.into_iter().filter(|(seen, _)| *seen == worst).map(|(_, reason)| reason).collect())
 }
 
-/// What is told of a target. `found`: what its checks have found, in their order. `None`: one has not found anything yet, and none finds the server down.
+/// Combines the observations of the checks, given in order. Returns `None` while a check has no
+/// result and none is down.
 fn together(assignment: &Assignment, found: &[Option<&Observation>]) -> Option<Observation> {
     let known = || found.iter().enumerate().filter_map(|(nth, found)| Some((nth, (*found)?)));
     let check = |nth: usize| nth.checked_sub(1).map_or(&assignment.check, |further| &assignment.further[further].check);
@@ -53,7 +54,8 @@ fn together(assignment: &Assignment, found: &[Option<&Observation>]) -> Option<O
     if seen != Finding::Down && found.iter().any(Option::is_none) {
         return None;
     }
-    // It is up since the last one has passed, and anything else since the first one has found it so.
+    // The target is up since its last check passed, and in any other state since the first check
+    // entered it.
     let since = known().filter(|(_, found)| found.seen == seen).map(|(_, found)| found.since_unix_ms);
     let since_unix_ms = if seen == Finding::Up { since.max() } else { since.min() };
     let told: Vec<Weight> = known().filter_map(|(_, found)| found.weight).collect();
@@ -61,7 +63,8 @@ fn together(assignment: &Assignment, found: &[Option<&Observation>]) -> Option<O
     Some(Observation { seen, reason, weight, since_unix_ms: since_unix_ms?, fingerprint: assignment.fingerprint })
 }
 
-/// Each check moves the weight by as much as it tells more or less than the rules have, as keepalived has it (`misc_dynamic` in keepalived.conf(5)).
+/// Adds each check's difference from the configured weight, as keepalived does (`misc_dynamic` in
+/// keepalived.conf(5)).
 fn sum(of_rules: Weight, told: &[Weight]) -> Weight {
     let of_rules = i64::from(of_rules.0);
     let sum = told.iter().fold(of_rules, |sum, told| sum + i64::from(told.0) - of_rules);
@@ -93,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_is_what_the_worst_of_its_checks_finds_and_the_reason_names_that_check() {
+    fn worst_check_decides_and_is_named() {
         use Finding::{Down, Suspect, Unable, Up};
         for (first, second, expected) in [
             (Some(Up), Some(Up), Some((Up, "check 1 (tcp): Up; check 2 (ping): Up", 5))),
@@ -115,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn weights_add_up_by_how_far_each_is_from_that_of_the_rules() {
+    fn weight_differences_add_up() {
         for (first, second, expected) in [
             (None, None, None),
             (Some(3), None, Some(3)),

@@ -1,15 +1,17 @@
-//! Which targets are asked the same: one probe is for all of them. Pure.
+//! Finds targets with identical checks, so that one probe serves them all.
 
 use super::assign::{Assignment, TargetCheck};
 
-/// The checks of this node that have the same fingerprint as another one, each behind it, in order. Most checks are not among them.
+/// The checks that share a fingerprint with another one, sorted by fingerprint. Most checks are not
+/// included.
 #[derive(Debug, Default)]
 pub(super) struct ProbeSharers(Box<[(u32, TargetCheck)]>);
 
 impl ProbeSharers {
-    /// Of all checks that this node makes.
+    /// Indexes all checks of this node.
     pub(super) fn among<'a>(checks: impl Iterator<Item = (&'a TargetCheck, &'a Assignment)>) -> Self {
-        // A script is told of which target it is asked, and a file may be that of one server: these are asked for each target.
+        // Scripts get the target in their environment and files may be per server, so neither is
+        // shared.
         let exchanges = checks.filter(|(_, assignment)| assignment.check.kind.is_exchange());
         let mut all: Vec<(u32, &TargetCheck)> = exchanges.map(|(asked, assignment)| (assignment.fingerprint, asked)).collect();
         all.sort_unstable();
@@ -17,7 +19,8 @@ impl ProbeSharers {
         Self(alike.map(|(fingerprint, asked)| (*fingerprint, (*asked).clone())).collect())
     }
 
-    /// The other checks that a probe for this one is for: those that ask the same as often. `assigned`: how each is made.
+    /// The other checks that a probe for `check` also serves. `assigned` looks up their
+    /// assignments.
     pub(super) fn others<'a>(
         &self,
         asked: &TargetCheck,
@@ -31,7 +34,8 @@ impl ProbeSharers {
     }
 }
 
-/// Whether both ask the same, as often. What is asked of VIPs besides is no part of it: that is asked for each target.
+/// Returns true if both have the same address and timing. In-path checks may differ, since they run
+/// per target.
 fn is_same(one: &Assignment, other: &Assignment) -> bool {
     let how = |assignment: &Assignment| {
         let check = &assignment.check;
@@ -60,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn targets_share_a_probe_that_asks_the_same_as_often() {
+    fn identical_checks_share_a_probe() {
         let (web, shop, mail) = (target("web"), target("shop"), target("mail"));
         let tcp = asked(CheckKind::Tcp);
         let alone = Assignment { fingerprint: 0, ..tcp.clone() };
@@ -79,7 +83,7 @@ mod tests {
             let sharers = ProbeSharers::among([(&web, one), (&mail, &alone), (&shop, other)].into_iter());
             let others = sharers.others(&web, one, |asked| (*asked == shop).then_some(other));
             assert_eq!(others, if shared { vec![shop.clone()] } else { Vec::new() }, "{other:?}");
-            assert!(sharers.0.iter().all(|(_, asked)| *asked != mail), "a check that has no like takes no room");
+            assert!(sharers.0.iter().all(|(_, asked)| *asked != mail), "a unique check is not indexed");
         }
     }
 }

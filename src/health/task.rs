@@ -1,4 +1,5 @@
-//! Runs this node's observers: starts their probes in time, gives them the results, publishes their observations.
+//! The health task: schedules this node's observers, feeds them probe results and publishes their
+//! observations.
 
 use super::{
     Assignment, HealthInputs,
@@ -38,14 +39,17 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// Findings that change at the same time and are logged one by one.
+/// Maximum state changes per batch that are logged individually.
 const LOGGED: usize = 20;
-/// So many rests longer waits a change of words by which nobody decides: each server that comes back has some before it is found up.
+/// Extra debounce intervals when only the reason text changed. Every recovering server has such a
+/// change before it is up.
 const WORDS_REST: u32 = 10;
 
-/// Observes the targets that `inputs` assigns until `shutdown`, or until the inputs' sender is gone.
+/// Observes the targets that `inputs` assigns, until `shutdown` or until the sender of `inputs` is
+/// dropped.
 ///
-/// `out` is sent when a finding, or the text of a probe result, changes; never for a different latency alone. `runs_late`: probes start late.
+/// `out` is updated when a state or reason changes, but never for latency alone. `runs_late`
+/// reports whether probes start late.
 pub async fn run<P: Prober>(
     prober: P,
     mut inputs: watch::Receiver<HealthInputs>,
@@ -61,12 +65,12 @@ pub async fn run<P: Prober>(
     let mut set_for = None;
     loop {
         let next = health.due.next().into_iter().chain(health.tells_at).min();
-        // Most answers leave the next deadline as it is.
+        // Most results leave the next deadline unchanged.
         if let Some(at) = next.filter(|_| next != set_for) {
             timer.as_mut().reset(Instant::now() + (at - health.now.boot));
         }
         set_for = next;
-        // All arms are cancel-safe: what is not taken now is still there in the next pass.
+        // All arms are cancel-safe.
         tokio::select! {
             () = shutdown.cancelled() => return,
             changed = inputs.changed() => {
@@ -92,12 +96,12 @@ pub async fn run<P: Prober>(
 }
 
 struct Watched {
-    /// The number of its first probe that counts: results of former ones, also those of a former observer by that check, are not for it.
+    /// Results of probes with a lower number are stale, including those of a previous observer.
     first: u64,
     observer: Observer,
 }
 
-/// A probe that an observer wants.
+/// A probe that an observer has requested.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct WantedProbe {
     patience: Duration,
@@ -107,30 +111,29 @@ struct WantedProbe {
 struct Health<P> {
     out: watch::Sender<Arc<BTreeMap<Target, Observation>>>,
     clocks: QuickClocks,
-    /// When the last event came.
+    /// The time of the last event.
     now: BothClocks,
     inputs: HealthInputs,
     /// An observer for each check of each target.
     watched: BTreeMap<TargetCheck, Watched>,
-    /// Which of them are asked the same.
     sharers: ProbeSharers,
     /// The probes to start.
     wanted: BTreeMap<TargetCheck, WantedProbe>,
     due: Deadlines,
     probes: ProbeQueue<P>,
-    /// The files that checks of this node read.
+    /// The files that `file` checks read.
     files: FileWatch,
     by_check: FoundByCheck,
     reasons: Reasons,
-    /// Those that were told last are the same until one changes.
+    /// Shared with the last published value until something changes.
     observations: Arc<BTreeMap<Target, Observation>>,
-    /// So many were told last.
+    /// Number of observations at the last publication.
     filled: usize,
-    /// When the observations are told; `None`: there is nothing new.
+    /// When to publish next. `None` if nothing has changed.
     tells_at: Option<BootInstant>,
-    /// Changes are told together until then.
+    /// End of the current debounce interval.
     rests_until: BootInstant,
-    /// Findings that have changed since they were last told.
+    /// State changes since the last publication.
     findings: usize,
     numbers: u64,
 }
@@ -160,12 +163,13 @@ impl<P: Prober> Health<P> {
         }
     }
 
-    /// An event has come. One look is for all that follows from it.
+    /// Reads the clocks once per event.
     fn look_at_clocks(&mut self) {
         self.now = self.clocks.look();
     }
 
-    /// Stops the observers of targets that are gone, starts new ones where the fingerprint has changed, and lets the others keep what they have found.
+    /// Applies new inputs. Observers of removed targets stop, those with a new fingerprint restart,
+    /// and the rest keep their state.
     fn take_inputs(&mut self, inputs: HealthInputs) {
         self.look_at_clocks();
         let former = std::mem::replace(&mut self.inputs, inputs.clone());
@@ -197,7 +201,7 @@ impl<P: Prober> Health<P> {
             for (nth, check) in Assignment::each(assignment).enumerate() {
                 self.assign(TargetCheck { target: target.clone(), nth }, check.clone());
             }
-            // The server's weight may be another one.
+            // The configured weight may have changed.
             self.by_check.told(target, assignment).into_iter().for_each(|told| self.tell(target, told));
         }
         fill(&mut self.watched);
@@ -205,7 +209,7 @@ impl<P: Prober> Health<P> {
         self.sharers = ProbeSharers::among(self.watched.iter().map(|(asked, watched)| (asked, &**watched.observer.assignment())));
     }
 
-    /// Lists the deadlines that observers have now, and forgets former ones.
+    /// Rebuilds the deadline queue without superseded entries.
     fn list_deadlines(&mut self) {
         self.due = Deadlines::of(self.watched.iter().filter_map(|(asked, it)| Some((it.observer.deadline()?, asked.clone()))));
     }
@@ -240,7 +244,7 @@ impl<P: Prober> Health<P> {
         }
     }
 
-    /// Tells all observers of a target.
+    /// Sends an event to all observers of a target.
     fn step_each(&mut self, target: &Target, event: &ObserverEvent) {
         let checks = self.inputs.assignments.get(target).map_or(0, |assignment| Assignment::each(assignment).count());
         (0..checks).for_each(|nth| self.step(&TargetCheck { target: target.clone(), nth }, event.clone()));
@@ -267,7 +271,8 @@ impl<P: Prober> Health<P> {
         }
     }
 
-    /// Has the observers ask that are due when an event comes, whichever it is. Returns how long ago the first of them was; `None`: there were none.
+    /// Wakes the observers that are due. Returns how late the earliest one was, or `None` if none
+    /// was due.
     fn wake_due(&mut self) -> Option<Duration> {
         let now = self.now.boot;
         if self.due.are_mostly_former(self.watched.len()) {
@@ -280,14 +285,15 @@ impl<P: Prober> Health<P> {
         late_by
     }
 
-    /// Starts the probes that are wanted, one for all targets that are asked the same. Those that wait for their turn are asked now, too: so their turns are
-    /// the same from now on.
+    /// Starts the requested probes, one for each group of identical checks. Members of a group that
+    /// are not due yet join in, which aligns their slots from then on.
     fn start_probes(&mut self) {
         while let Some((asked, wanted)) = self.wanted.pop_first() {
             let Some(watched) = self.watched.get(&asked) else { continue };
             let mut assignment = watched.observer.assignment().clone();
             let others = self.sharers.others(&asked, &assignment, |other| Some(self.watched.get(other)?.observer.assignment()));
-            // That a node is silent says nothing new of servers that were not up: those that were are in `wanted` already.
+            // An unreachable node only concerns targets that were up, and those are already in
+            // `wanted`.
             if !wanted.replaces {
                 others.iter().for_each(|other| self.step(other, ObserverEvent::Shared));
             }
@@ -298,7 +304,7 @@ impl<P: Prober> Health<P> {
                     together.extend(self.probed(other, wanted));
                 }
             }
-            // Most are asked with the timeout of their check, which they share.
+            // Writing would unshare the check, so do it only for the rare shortened timeout.
             if assignment.check.timeout != wanted.patience {
                 assignment.check.timeout = wanted.patience;
             }
@@ -306,7 +312,7 @@ impl<P: Prober> Health<P> {
         }
     }
 
-    /// Numbers a probe for an observer. `None` if the target is not observed here by that check.
+    /// Assigns a probe number. Returns `None` if this node no longer runs the check.
     fn probed(&mut self, asked: TargetCheck, wanted: WantedProbe) -> Option<ProbedTarget> {
         let watched = self.watched.get_mut(&asked)?;
         self.numbers += 1;
@@ -330,7 +336,8 @@ impl<P: Prober> Health<P> {
 
     fn take_answer(&mut self, probed: ProbedTarget, mut answer: ProbeResult) {
         let Some(watched) = self.watched.get(&probed.asked).filter(|watched| watched.first <= probed.number) else { return };
-        // The way has changed meanwhile, or the VIP was taken away: such a failure says nothing of the server.
+        // A failure means nothing if the in-path check changed or the VIP was removed during the
+        // probe.
         let still_asked = |asked: &ServerInPath| {
             watched.observer.assignment().in_path.as_ref() == Some(asked)
                 && asked.1.is_open(&self.inputs.in_place, &self.inputs.held)
@@ -356,10 +363,10 @@ impl<P: Prober> Health<P> {
         match to {
             _ if from == Some(to) || self.findings > LOGGED => {}
             Finding::Unable => {
-                tracing::warn!(service = %target.service, real_server = %target.server, why = why.to_string(), "cannot probe a real server");
+                tracing::warn!(service = %target.service, real_server = %target.server, why = why.to_string(), "cannot run a health check on this node");
             }
             Finding::Up | Finding::Suspect | Finding::Down | Finding::Late => {
-                tracing::info!(service = %target.service, real_server = %target.server, ?from, ?to, why = why.to_string(), "finding on a real server changed");
+                tracing::info!(service = %target.service, real_server = %target.server, ?from, ?to, why = why.to_string(), "health check state changed");
             }
         }
     }
@@ -375,14 +382,14 @@ impl<P: Prober> Health<P> {
         }
         let unlogged = std::mem::take(&mut self.findings).saturating_sub(LOGGED);
         if unlogged > 0 {
-            tracing::info!(servers = unlogged, "findings on more real servers changed");
+            tracing::info!(servers = unlogged, "health check state changed for more servers");
         }
         self.tells_at = None;
         if self.observations.len() > self.filled {
             fill(Arc::make_mut(&mut self.observations));
         }
         self.filled = self.observations.len();
-        // Whoever hears of findings looks at all of them.
+        // Receivers rescan all observations on every update.
         self.rests_until = now + rest(self.observations.len());
         self.out.send_replace(self.observations.clone());
     }

@@ -260,7 +260,7 @@ impl<'a> Dialogue<'a> {
 
 fn hex(answer: &[u8]) -> String {
     let bytes: Vec<String> = answer.iter().take(16).map(|byte| format!("{byte:02x}")).collect();
-    if bytes.is_empty() { "empty".to_owned() } else { bytes.join(" ") }
+    if bytes.is_empty() { "nothing".to_owned() } else { bytes.join(" ") }
 }
 
 #[cfg(test)]

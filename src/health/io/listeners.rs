@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_listening_socket_is_found_until_it_is_closed() {
+    fn listener_is_found_until_closed() {
         for place in ["127.3.2.2:0", "0.0.0.0:0", "[::1]:0", "[::]:0"] {
             if let Ok(listener) = TcpListener::bind(place) {
                 is_found_until_it_is_closed(Transport::Tcp, listener.local_addr().unwrap(), listener);
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_socket_that_speaks_to_one_other_alone_serves_nobody() {
+    fn connected_udp_socket_is_no_listener() {
         let socket = UdpSocket::bind("127.3.2.2:0").unwrap();
         socket.connect("127.0.0.1:9").unwrap();
         assert!(!Listeners::open().unwrap().has(Transport::Udp, socket.local_addr().unwrap()).unwrap());

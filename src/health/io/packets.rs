@@ -1,4 +1,4 @@
-//! Whole values between two processes of one node, over a socketpair that preserves packets (`SOCK_SEQPACKET`, unix(7)).
+//! Typed messages between two local processes over a `SOCK_SEQPACKET` socket pair (unix(7)).
 
 use crate::link::codec::{self, CodecError};
 use rustix::{
@@ -15,48 +15,49 @@ use std::{
 };
 use tokio::io::unix::AsyncFd;
 
-/// Why a value could not be sent or received.
 #[derive(Debug, thiserror::Error)]
 pub enum PacketError {
-    /// The socket failed. It is of no use any more.
+    /// The socket failed and is unusable.
     #[error("socket failed")]
     Socket(#[source] io::Error),
-    /// The packet is not such a value, or too long. The next packet may be understood again.
-    #[error("packet is not understood")]
+    /// The packet is malformed or too long. The socket remains usable.
+    #[error("invalid packet")]
     Codec(#[from] CodecError),
 }
 
-/// Makes a pair. Both ends are closed on exec.
+/// Creates a socket pair with close-on-exec set.
 ///
 /// # Errors
-/// The system's.
+/// `socketpair` failed.
 pub fn pair() -> io::Result<(OwnedFd, OwnedFd)> {
     Ok(socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?)
 }
 
-/// Whether this is an end of such a pair.
+/// Returns true if `fd` is a Unix `SOCK_SEQPACKET` socket.
 pub fn is_packet_socket(fd: impl AsFd) -> bool {
     socket_domain(&fd).ok() == Some(AddressFamily::UNIX) && socket_type(&fd).ok() == Some(SocketType::SEQPACKET)
 }
 
-/// One end, on the current runtime. Other processes that have this end open may read and write it at the same time; each packet goes to one reader.
+/// One end of a pair, registered with the current runtime. Other processes may use the same end
+/// concurrently; each packet goes to one reader.
 #[derive(Debug)]
 pub struct Packets {
     fd: AsyncFd<OwnedFd>,
 }
 
 impl Packets {
-    /// Serves one end.
+    /// Registers one end with the runtime.
     ///
     /// # Errors
-    /// The system's.
+    /// The registration failed.
     pub fn new(fd: OwnedFd) -> io::Result<Self> {
-        // SAFETY: an `OwnedFd` keeps its descriptor open, and the same, for as long as it lives.
+        // SAFETY: an `OwnedFd` keeps the same descriptor open for its whole lifetime.
         let fd = unsafe { AsyncFd::register(fd) }?;
         Ok(Self { fd })
     }
 
-    /// Sends one value, whole or not at all. Cancel-safe. Waits while the other end has no room; the caller sets the deadline.
+    /// Sends one value atomically. Cancel-safe. Waits while the socket is full, so the caller must
+    /// set a deadline.
     pub async fn send<T: Serialize>(&self, value: &T, limit: usize) -> Result<(), PacketError> {
         let bytes = codec::encode(value, limit)?;
         loop {
@@ -68,15 +69,15 @@ impl Packets {
         }
     }
 
-    /// The next value; `None` when the other end is closed. Cancel-safe.
+    /// Receives the next value, or `None` once the peer has closed. Cancel-safe.
     pub async fn receive<T: DeserializeOwned>(&self, limit: usize) -> Result<Option<T>, PacketError> {
-        // One byte more, so that a packet that is too long is noticed.
+        // One extra byte detects an oversized packet.
         let mut buffer = vec![0; limit + 1];
         loop {
             let mut ready = self.fd.readable().await.map_err(PacketError::Socket)?;
             match ready.try_io(|fd| Ok(recv(fd, &mut buffer[..], RecvFlags::DONTWAIT)?.0)) {
                 Ok(Ok(0)) => return Ok(None),
-                // The other end was closed with packets unread.
+                // The peer closed with packets unread.
                 Ok(Err(error)) if error.raw_os_error() == Some(Errno::CONNRESET.raw_os_error()) => return Ok(None),
                 Ok(Ok(length)) => return Ok(Some(codec::decode(&buffer[..length], limit)?)),
                 Ok(Err(error)) => return Err(PacketError::Socket(error)),
@@ -91,7 +92,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn values_arrive_whole_and_the_end_is_seen() {
+    async fn values_arrive_whole_and_close_is_detected() {
         let (one, other) = pair().unwrap();
         assert!(is_packet_socket(&one) && !is_packet_socket(io::stdin()));
         let (one, other) = (Packets::new(one).unwrap(), Packets::new(other).unwrap());

@@ -1,4 +1,4 @@
-//! The ping check: an ICMP echo request is answered (RFC 792, RFC 4443).
+//! The ping check: an ICMP echo request (RFC 792, RFC 4443).
 
 use super::{deadline::ProbeFault, way::ProbeWay};
 use socket2::{Protocol, Socket, Type};
@@ -8,20 +8,19 @@ use tokio::io::unix::AsyncFd;
 /// Type, code, checksum, identifier, sequence number, and eight bytes of data.
 pub const BYTES: usize = 16;
 
-/// Passes with the answer.
 pub(super) async fn probe(way: ProbeWay<'_>) -> Result<String, ProbeFault> {
-    // Raw sockets (raw(7)) leave the port out.
+    // Raw sockets have no port (raw(7)).
     let way = ProbeWay { address: (way.address.ip(), 0).into(), ..way };
     let protocol = if way.address.is_ipv4() { Protocol::ICMPV4 } else { Protocol::ICMPV6 };
     let socket = way.socket(Type::RAW, protocol).await?;
     let system = |error: std::io::Error| ProbeFault::of_system(&error);
     socket.connect(&way.address.into()).map_err(|error| ProbeFault::of_route(&error))?;
     let request = request(way.address.ip(), rand::random());
-    // SAFETY: the socket stays open, and is not replaced by another, as long as it is registered.
+    // SAFETY: the socket keeps the same descriptor open while it is registered.
     let socket = unsafe { AsyncFd::register(socket) }.map_err(|error| system(error.into()))?;
     socket.get_ref().send(&request).map_err(system)?;
     way.deadline.with("ping", answer(&socket, way.address.ip(), &request)).await?;
-    Ok("answered".to_owned())
+    Ok("responded".to_owned())
 }
 
 async fn answer(socket: &AsyncFd<Socket>, of: IpAddr, request: &[u8; BYTES]) -> Result<(), ProbeFault> {
@@ -36,8 +35,8 @@ async fn answer(socket: &AsyncFd<Socket>, of: IpAddr, request: &[u8; BYTES]) -> 
     }
 }
 
-/// An echo request. Identifier, sequence number and data are chance, so that no answer to another program is taken for one to this. ICMPv6's checksum is the kernel's
-/// business (RFC 3542 §3.1).
+/// Builds an echo request. The identifier, sequence number and data are random, so that replies to
+/// other programs do not match. The kernel computes the ICMPv6 checksum (RFC 3542 §3.1).
 pub fn request(to: IpAddr, chance: [u8; BYTES - 4]) -> [u8; BYTES] {
     let mut request = [0; BYTES];
     request[0] = if to.is_ipv4() { 8 } else { 128 };
@@ -46,13 +45,14 @@ pub fn request(to: IpAddr, chance: [u8; BYTES - 4]) -> [u8; BYTES] {
         let sum: u32 = request.chunks(2).map(|pair| u32::from(u16::from_be_bytes([pair[0], pair[1]]))).sum();
         let folded = (sum & 0xffff) + (sum >> 16);
         let folded = (folded & 0xffff) + (folded >> 16);
-        let checksum = !u16::try_from(folded).expect("two carries of eight numbers leave 16 bits");
+        let checksum = !u16::try_from(folded).expect("the sum fits 16 bits after two folds");
         request[2..4].copy_from_slice(&checksum.to_be_bytes());
     }
     request
 }
 
-/// Whether a raw socket has read the answer to `request` from `of`. It gives packets of IPv4 with their header (raw(7)), and those of IPv6 without.
+/// Returns true if `packet` is the reply to `request`. A raw socket delivers IPv4 packets with
+/// their header and IPv6 packets without (raw(7)).
 pub fn is_reply(of: IpAddr, packet: &[u8], request: &[u8; BYTES]) -> bool {
     let (reply, header) = match of {
         IpAddr::V4(_) => (0, packet.first().map_or(0, |first| usize::from(first & 0xf) * 4)),
@@ -70,32 +70,32 @@ mod tests {
     };
 
     #[test]
-    fn an_answer_is_known_by_what_was_sent() {
+    fn reply_must_match_the_request() {
         let (v4, v6) = ("10.0.0.1".parse().unwrap(), "fd00::1".parse().unwrap());
         let sent = request(v4, [7; 12]);
-        // RFC 1071: the sum over a packet with its checksum is all ones.
+        // RFC 1071: a packet including its checksum sums to all ones.
         let sum: u32 = sent.chunks(2).map(|pair| u32::from(u16::from_be_bytes([pair[0], pair[1]]))).sum();
         assert_eq!((sum & 0xffff) + (sum >> 16), 0xffff);
         let mut reply = [&[0x45][..], &[0; 19], &sent].concat();
-        assert!(!is_reply(v4, &reply, &sent), "a request is no answer");
+        assert!(!is_reply(v4, &reply, &sent), "a request is not a reply");
         reply[20] = 0;
         assert!(is_reply(v4, &reply, &sent) && !is_reply(v4, &reply[..35], &sent) && !is_reply(v4, &[], &sent));
         reply[25] = 0;
-        assert!(!is_reply(v4, &reply, &sent), "it answers another one");
+        assert!(!is_reply(v4, &reply, &sent), "reply to another request");
         let sent = request(v6, [7; 12]);
         let reply = [&[129][..], &sent[1..]].concat();
         assert!(is_reply(v6, &reply, &sent) && !is_reply(v6, &sent, &sent));
     }
 
     #[tokio::test]
-    async fn this_machine_answers_and_an_address_without_a_machine_does_not() {
+    async fn loopback_responds_and_discard_prefix_does_not() {
         let up = ask("127.0.0.1:0".parse().unwrap(), CheckKind::Ping, 2_000).await;
-        // Raw sockets need CAP_NET_RAW, which not everybody who runs the tests has.
+        // Raw sockets need CAP_NET_RAW, which the test run may lack.
         if up.what.to_string().contains("not permitted") {
             return;
         }
-        assert_eq!((up.grade, &*up.what.to_string()), (Grade::Passed, "answered"));
-        // RFC 6666: packets to it are discarded.
+        assert_eq!((up.grade, &*up.what.to_string()), (Grade::Passed, "responded"));
+        // The discard prefix of RFC 6666.
         let down = ask("[100::1]:0".parse().unwrap(), CheckKind::Ping, 100).await;
         assert_eq!(down.grade, Grade::Failed, "{}", down.what);
     }

@@ -29,17 +29,16 @@ const MAX_BODY_BYTES: usize = 16 << 10;
 /// A body that is still incomplete this long after the status line is taken as it is.
 const BODY_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The end of a time limit.
+/// A deadline with its original duration.
 #[derive(Clone, Copy, Debug)]
 pub struct Deadline {
-    /// The limit, for messages.
+    /// The duration, for messages.
     pub limit: Duration,
-    /// Its end.
     pub until: Instant,
 }
 
 impl Deadline {
-    /// Starts a limit.
+    /// A deadline `limit` from now.
     pub fn after(limit: Duration) -> Self {
         Self { limit, until: Instant::now() + limit }
     }
@@ -52,7 +51,7 @@ impl Deadline {
 /// Reads a file of credentials or certificates.
 ///
 /// # Errors
-/// The reason, with the path.
+/// A message that includes the path.
 pub async fn read_file(path: &str, deadline: Deadline) -> Result<Zeroizing<Vec<u8>>, String> {
     files::read(path, deadline.of_probe()).await.map(Zeroizing::new).map_err(reason)
 }
@@ -64,10 +63,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
 pub struct Connection(Box<dyn Stream>);
 
 impl Connection {
-    /// Connects to one address of `url`'s host. A TLS certificate must be signed by a CA of `ca`.
+    /// Connects to one address of `url`'s host. A TLS certificate must be signed by a CA in `ca`.
     ///
     /// # Errors
-    /// The reason.
+    /// The connection or the handshake failed.
     pub async fn open(address: SocketAddr, url: &WebhookUrl, ca: &str, deadline: Deadline) -> Result<Self, String> {
         let way = ProbeWay { address, source: &ProbeSource::default(), deadline: deadline.of_probe() };
         let stream = way.connect().await.map_err(reason)?;
@@ -82,7 +81,7 @@ impl Connection {
     /// Posts `json`. `headers` replace the default headers of the same name.
     ///
     /// # Errors
-    /// The reason why no status line has arrived.
+    /// No status line was received.
     pub async fn post(
         self,
         url: &WebhookUrl,
@@ -137,7 +136,7 @@ mod tests {
         net::TcpListener,
     };
 
-    /// All CAs that Debian trusts are understood, so the error is the server's.
+    /// Debian's whole CA bundle must parse, so that the error comes from the handshake.
     #[tokio::test]
     async fn system_ca_bundle_is_usable() {
         let ca = "/etc/ssl/certs/ca-certificates.crt";

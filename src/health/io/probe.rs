@@ -1,4 +1,4 @@
-//! One probe of a server, by whatever kind of check.
+//! Runs one probe of any check type.
 
 use super::{
     deadline::{ProbeDeadline, ProbeFault, passed},
@@ -16,13 +16,14 @@ use crate::{
 use std::net::SocketAddr;
 use tokio::time::Instant;
 
-/// Probes `target` at `address` as `check` says. Ends within the check's timeout; a script that runs into it ends a little later.
+/// Probes `target` at `address`. Returns within the check's timeout, or slightly later for a script
+/// that times out.
 pub async fn probe(scripts: &ScriptRunner, target: &Target, address: SocketAddr, check: &Check) -> ProbeResult {
     let started = Instant::now();
     let deadline = ProbeDeadline { whole: check.timeout, until: started + check.timeout };
     let way = ProbeWay { address, source: &check.source, deadline };
     let result = async {
-        // Few checks have files, and each probe would have room for reading them.
+        // Boxed, because few checks have secret files and every probe's future would grow.
         let resolved = match check.kind.has_secret_files() {
             true => Some(Box::new(Box::pin(files::resolved(&check.kind, deadline)).await?)),
             false => None,
@@ -35,7 +36,7 @@ pub async fn probe(scripts: &ScriptRunner, target: &Target, address: SocketAddr,
     }
 }
 
-/// Passes with a reason, and the server's weight if the check gives one.
+/// Dispatches on the check type. Returns the reason, and a weight if the check reports one.
 async fn by_kind(
     scripts: &ScriptRunner,
     target: &Target,
@@ -44,12 +45,12 @@ async fn by_kind(
 ) -> Result<(Reason, Option<Weight>), ProbeFault> {
     let plain = |what: String| passed(what, None);
     let weighted = |(what, weight)| (plain(what), weight);
-    // Every probe has room for the largest of what is awaited here, so the large kinds are boxed.
+    // A future is as large as its largest branch, so the large ones are boxed.
     let reason = match kind {
         CheckKind::Tcp => tcp::probe(way).await.map(plain),
         CheckKind::Ping => ping::probe(way).await.map(plain),
-        // The agent beside the server knows of the process.
-        CheckKind::Process(_) => ping::probe(way).await.map(|_| passed("its machine answers", None)),
+        // The server's own agent watches the process. Observers only ping the host.
+        CheckKind::Process(_) => ping::probe(way).await.map(|_| passed("host responds", None)),
         CheckKind::Http(check) => Box::pin(http::probe(way, check)).await,
         CheckKind::Steps(check) => Box::pin(dialogue::probe(way, check)).await,
         CheckKind::Protocol(check) => Box::pin(protocol::probe(way, check)).await,
@@ -70,16 +71,16 @@ pub(super) mod tests {
     use super::*;
     use std::time::Duration;
 
-    /// Makes a probe that needs no script.
+    /// Runs a probe without a script runner.
     pub(in crate::health) async fn ask(address: SocketAddr, kind: CheckKind, timeout_ms: u64) -> ProbeResult {
         let target = Target { service: "web".parse().unwrap(), server: "r1".parse().unwrap() };
         let check = Check { timeout: Duration::from_millis(timeout_ms), ..Check::of(kind) };
         probe(&ScriptRunner::off(), &target, address, &check).await
     }
 
-    /// Hundreds are under way at the start.
+    /// Hundreds of probes are in flight at startup.
     #[test]
-    fn a_probe_by_tcp_has_no_room_for_what_other_kinds_need() {
+    fn tcp_probe_future_is_small() {
         let target = Target { service: "web".parse().unwrap(), server: "r1".parse().unwrap() };
         let (scripts, check) = (ScriptRunner::off(), Check::of(CheckKind::Tcp));
         let bytes = size_of_val(&probe(&scripts, &target, "10.0.0.1:80".parse().unwrap(), &check));

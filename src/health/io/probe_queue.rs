@@ -1,4 +1,4 @@
-//! The probes under way, and those that wait for their turn.
+//! Limits the number of concurrent probes and queues the rest.
 
 use super::prober::{ProbedTarget, Prober, probe_for};
 use crate::{
@@ -11,55 +11,57 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-/// So many probes may have begun within [`TURN`] and be under way still: more would keep each other waiting for this machine's processor, and run into their
-/// timeouts by that.
+/// Maximum probes in flight that started within one [`START_WINDOW`]. More would compete for CPU
+/// and time out because of it.
 const BEGINNING: usize = 256;
-/// A probe that is under way for longer waits for its server: others begin beside it. So thousands of servers that stay silent do not delay the questions to the others.
+/// A probe older than this is waiting for its server and no longer counts against
+/// [`MAX_STARTS_PER_WINDOW`]. Thousands of silent servers therefore do not delay other probes.
 const TURN: Duration = Duration::from_millis(100);
-/// Probes under way at a time. Each is a socket, and some have the buffers of TLS. A probe beyond that waits, and its timeout does not run yet.
+/// Maximum probes in flight. Each has a socket, and some have TLS buffers. A queued probe's timeout
+/// does not run yet.
 pub const MAX_PROBES: usize = 2048;
 
-/// Room for so many that wait is kept while there are none.
+/// Queue capacity kept while the queue is empty.
 const SPARE: usize = 32;
 
-/// What a probe has found of each target that it was for.
+/// The result of one probe for each target that shares it.
 type Answers = Vec<(ProbedTarget, ProbeResult)>;
 
-/// Makes probes in the order in which they are wanted, [`MAX_PROBES`] at a time.
+/// Runs probes in FIFO order, at most [`MAX_PROBES`] at a time.
 pub struct ProbeQueue<P> {
     prober: P,
-    /// Each ends within its timeout, and as long again where VIPs are asked for. With its answers it tells the turn in which it began.
+    /// Each task ends within its timeout, or twice that with an in-path check. It returns the
+    /// window in which it started.
     under_way: JoinSet<(u64, Answers)>,
-    /// The present turn.
+    /// Number of the current start window.
     turn: u64,
     turn_began: Instant,
-    /// Of those under way, the ones that began in this turn.
+    /// Probes in flight that started in the current window.
     beginning: usize,
-    /// At most two for each observer, and those of former observers. None of them is a task yet, which takes several times the memory: thousands wait when a large
-    /// cluster is first observed.
+    /// At most two per observer, plus those of removed observers. They are not tasks yet, which
+    /// would take several times the memory: thousands queue up when a large cluster starts.
     waiting: VecDeque<(Shared<Assignment>, Vec<ProbedTarget>)>,
 }
 
 impl<P: Prober> ProbeQueue<P> {
-    /// Nothing is to be probed.
     pub fn new(prober: P) -> Self {
         let (under_way, waiting) = (JoinSet::new(), VecDeque::new());
         Self { prober, under_way, turn: 0, turn_began: Instant::now(), beginning: 0, waiting }
     }
 
-    /// Has the check of `assignment` made once for all of `targets`, see [`probe_for`].
+    /// Queues one probe for all of `targets`; see [`probe_for`].
     pub fn add(&mut self, assignment: Shared<Assignment>, targets: Vec<ProbedTarget>) {
         self.waiting.push_back((assignment, targets));
         self.start();
     }
 
-    /// Waits until a probe ends, and returns what it has found, with what others have found that have ended by then. Never returns while none is under way.
-    /// Cancel-safe.
+    /// Waits for a probe to finish and returns the results of all finished probes. Pends while none
+    /// is in flight. Cancel-safe.
     pub async fn ended(&mut self) -> Answers {
         let first = loop {
             let waits_for_turn = !self.waiting.is_empty() && self.under_way.len() < MAX_PROBES;
             let next_turn = self.turn_began + TURN;
-            // Both keep what is not taken.
+            // Both arms are cancel-safe.
             tokio::select! {
                 biased;
                 Some(first) = self.under_way.join_next() => break first,
@@ -87,7 +89,7 @@ impl<P: Prober> ProbeQueue<P> {
         }
     }
 
-    /// Whether another probe may begin. The clock is looked at only where many have begun.
+    /// Returns true if another probe may start. Reads the clock only when the window is full.
     fn has_turn(&mut self) -> bool {
         if self.beginning < BEGINNING {
             return true;
@@ -101,7 +103,8 @@ impl<P: Prober> ProbeQueue<P> {
     }
 
     fn take(&mut self, ended: Result<(u64, Answers), JoinError>) -> Answers {
-        // Probes are aborted only when the set is dropped, so this is a panic. Without passing it on, the observer would wait for ever.
+        // Tasks are aborted only when the set is dropped, so this is a panic. Propagate it, or the
+        // observer would wait forever.
         let (turn, answers) = ended.unwrap_or_else(|error| resume_unwind(error.into_panic()));
         self.beginning -= usize::from(turn == self.turn);
         answers

@@ -1,4 +1,4 @@
-//! One probe for all targets that are asked the same, and for each of them the questions for its VIPs.
+//! Runs one probe for all targets that share a check, then each target's in-path check.
 
 use super::{probe::probe, script::ScriptRunner};
 use crate::{
@@ -16,21 +16,21 @@ use crate::{
 use futures_util::future::join_all;
 use std::{future::Future, time::Duration};
 
-/// Makes probes.
+/// The I/O behind the health task, replaced in tests.
 pub trait Prober: Clone + Send + Sync + 'static {
-    /// Makes the check of one target. Ends within the check's timeout; where another process probes, a little later at most.
+    /// Probes one target. Returns within the check's timeout, or slightly later for a script.
     fn probe(&self, target: &Target, assignment: &Assignment) -> impl Future<Output = ProbeResult> + Send;
 
-    /// Asks a server whose check has passed for what `asked` says, and waits so long for each answer. Returns what is wrong; `None`: nothing is, as far as this node can tell.
+    /// Runs the in-path check of a server whose probe passed. Returns the failure, or `None` if
+    /// this node detects none.
     fn ask_for_vips(&self, asked: &ServerInPath, patience: Duration) -> impl Future<Output = Option<Reason>> + Send;
 }
 
-/// Probes over the network, or has a script do so.
+/// Probes over the network or through the script runner.
 #[derive(Clone, Debug)]
 pub struct NetworkProber {
-    /// The connection to the script runner.
     pub scripts: ScriptRunner,
-    /// Asks for VIPs.
+    /// Sends the in-path probes.
     pub asker: Asker,
 }
 
@@ -46,18 +46,17 @@ impl Prober for NetworkProber {
     }
 }
 
-/// A target that a probe is for.
+/// A target that a probe is run for.
 #[derive(Clone, Debug)]
 pub struct ProbedTarget {
-    /// The target, and which of its checks.
     pub asked: TargetCheck,
-    /// The probe's number for the observer by that check.
+    /// The probe's sequence number within the check's observer.
     pub number: u64,
-    /// What the server is asked for besides, if it passes.
+    /// The in-path check to run if the probe passes.
     pub in_path: Option<ServerInPath>,
 }
 
-/// Makes the check of `assignment` once, and judges each target by it.
+/// Runs the check of `assignment` once and derives each target's result from it.
 pub async fn probe_for<P: Prober>(
     prober: P,
     assignment: Shared<Assignment>,
@@ -73,7 +72,8 @@ pub async fn probe_for<P: Prober>(
             None => None,
         };
         let judged = match fault {
-            // Its clients may all be where its answers find them: it stays up, and people are told.
+            // A missing NAT return path is only a warning: the server may have routes to all of its
+            // real clients.
             Some(note) if probed.in_path.as_ref().is_some_and(|(_, in_path)| in_path.returns_to.is_some()) => {
                 ProbeResult { what: [note, answer.what.clone()].into_iter().collect(), ..answer.clone() }
             }

@@ -1,4 +1,4 @@
-//! Finds processes of this machine by their names or pidfiles, and notices at once when one ends (pidfd_open(2)).
+//! Finds local processes by name or pidfile, and detects their exit with pidfd_open(2).
 
 use crate::{base::io::plain_file, health::own_processes::ProcessState, model::check::process::ProcessCheck};
 use rustix::{
@@ -13,56 +13,56 @@ use std::{
 };
 use tokio::io::{Interest, unix::AsyncFd};
 
-/// A number with blanks around it, and whatever else the process has written behind it.
+/// Bytes read from a pidfile. Only the first word is used.
 const PIDFILE_BYTES: u64 = 64;
 
-/// A process that runs.
+/// A running process.
 #[derive(Debug)]
 pub struct Process {
-    /// Its number.
     pub number: i32,
     end: OwnedFd,
 }
 
-/// A process whose end will be noticed.
+/// A process whose exit can be awaited.
 #[derive(Debug)]
 pub struct WatchedProcess(AsyncFd<OwnedFd>);
 
 impl Process {
-    /// `None`: it has ended.
+    /// Returns `None` if the process has exited.
     fn open(number: i32) -> io::Result<Option<Self>> {
         let Some(pid) = Pid::from_raw(number) else { return Ok(None) };
         let end = match pidfd_open(pid, PidfdFlags::empty()) {
             Ok(end) => end,
-            // The others: it is a thread's number.
+            // `EINVAL` and `ENOENT` mean that the number is a thread ID.
             Err(Errno::SRCH | Errno::INVAL | Errno::NOENT) => return Ok(None),
             Err(error) => return Err(error.into()),
         };
-        // One that has ended keeps its number until its parent has asked for its end.
+        // A zombie keeps its PID until it is reaped.
         let stat = fs::read_to_string(format!("/proc/{number}/stat")).unwrap_or_default();
         let has_ended = stat.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with(['Z', 'X']));
         Ok((!has_ended).then_some(Self { number, end }))
     }
 
-    /// Has the runtime notice its end.
+    /// Registers the pidfd with the runtime.
     ///
     /// # Errors
-    /// There is no room for another descriptor in epoll(7).
+    /// epoll(7) cannot take another descriptor.
     pub fn watch(self) -> io::Result<WatchedProcess> {
-        // SAFETY: an `OwnedFd` keeps its descriptor open, and the same, for as long as it lives.
+        // SAFETY: an `OwnedFd` keeps the same descriptor open for its whole lifetime.
         Ok(WatchedProcess(unsafe { AsyncFd::register_with_interest(self.end, Interest::READABLE) }?))
     }
 }
 
 impl WatchedProcess {
-    /// Returns when it has ended. Cancel-safe: it stays so.
+    /// Waits until the process exits. Cancel-safe.
     pub async fn ended(&self) {
-        // An error says that the runtime ends.
+        // An error means that the runtime is shutting down.
         drop(self.0.readable().await);
     }
 }
 
-/// Looks for each of them once. It reads the name of every process, which takes some microseconds each: call it where that holds nobody up.
+/// Looks up each process once. This may read the name of every process, so call it on a blocking
+/// thread.
 pub fn find(wanted: BTreeSet<ProcessCheck>) -> BTreeMap<ProcessCheck, Result<Process, ProcessState>> {
     let named = wanted.iter().filter_map(|process| match process {
         ProcessCheck::Name(name) => Some(name.as_str()),
@@ -79,12 +79,12 @@ pub fn find(wanted: BTreeSet<ProcessCheck>) -> BTreeMap<ProcessCheck, Result<Pro
     found.collect()
 }
 
-/// Where /proc hides the processes of others, nothing is known of them.
+/// If /proc hides other users' processes, a missing process proves nothing.
 fn no_process(name: &str) -> ProcessState {
     match fs::read("/proc/1/comm") {
-        Ok(_) => ProcessState::Missing(format!("no process is called {name}")),
+        Ok(_) => ProcessState::Missing(format!("no process named {name}")),
         Err(_) => ProcessState::Hidden(format!(
-            "cannot look for {name}: other processes are hidden from the agent (ProtectProc= of its systemd unit, or hidepid= of /proc)"
+            "cannot find {name}: other processes are hidden from the agent (ProtectProc= in its systemd unit, or hidepid= on /proc)"
         )),
     }
 }
@@ -98,7 +98,7 @@ fn by_names(names: &BTreeSet<&str>) -> BTreeMap<String, Result<Process, ProcessS
             continue;
         };
         match Process::open(number) {
-            // Another process may have got the number meanwhile.
+            // The PID may have been reused meanwhile.
             Ok(Some(process)) if name_of(number).as_ref() == Some(&name) => drop(found.insert(name, Ok(process))),
             Ok(_) => {}
             Err(error) => drop(found.insert(name, Err(unwatched(number, &error)))),
@@ -118,12 +118,12 @@ fn name_of(number: i32) -> Option<String> {
 
 fn by_pidfile(path: &str) -> Result<Process, ProcessState> {
     let number = number_in(path).map_err(|error| match error.kind() {
-        ErrorKind::NotFound => ProcessState::Missing(format!("there is no {path}")),
+        ErrorKind::NotFound => ProcessState::Missing(format!("{path} does not exist")),
         _ => ProcessState::Hidden(format!("cannot read {path}: {error}")),
     })?;
-    let number = number.ok_or_else(|| ProcessState::Missing(format!("{path} holds no process's number")))?;
+    let number = number.ok_or_else(|| ProcessState::Missing(format!("{path} does not contain a PID")))?;
     let process = Process::open(number).map_err(|error| unwatched(number, &error))?;
-    process.ok_or_else(|| ProcessState::Missing(format!("process {number} of {path} has ended")))
+    process.ok_or_else(|| ProcessState::Missing(format!("process {number} from {path} has exited")))
 }
 
 fn number_in(path: &str) -> io::Result<Option<i32>> {
@@ -147,13 +147,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_process_is_found_until_it_ends_which_is_noticed() {
+    async fn pidfile_process_is_found_until_it_exits() {
         let path = std::env::temp_dir().join(format!("lvs-process-{}.pid", std::process::id()));
         let pidfile = ProcessCheck::Pidfile(path.display().to_string());
         let missing = |why: &str| ProcessState::Missing(why.to_owned());
-        assert_eq!(look(pidfile.clone()).unwrap_err(), missing(&format!("there is no {}", path.display())));
+        assert_eq!(look(pidfile.clone()).unwrap_err(), missing(&format!("{} does not exist", path.display())));
         fs::write(&path, "soon\n").unwrap();
-        assert_eq!(look(pidfile.clone()).unwrap_err(), missing(&format!("{} holds no process's number", path.display())));
+        assert_eq!(look(pidfile.clone()).unwrap_err(), missing(&format!("{} does not contain a PID", path.display())));
 
         let mut child = Command::new("sleep").arg("600").spawn().unwrap();
         fs::write(&path, format!(" {}\nmore", child.id())).unwrap();
@@ -163,8 +163,8 @@ mod tests {
         assert!(tokio::time::timeout(Duration::from_millis(20), watched.ended()).await.is_err());
         child.kill().unwrap();
         tokio::time::timeout(Duration::from_secs(20), watched.ended()).await.unwrap();
-        // Nobody has waited for it yet, so that it has its number still.
-        let ended = missing(&format!("process {} of {} has ended", child.id(), path.display()));
+        // Not reaped yet, so it is a zombie.
+        let ended = missing(&format!("process {} from {} has exited", child.id(), path.display()));
         assert_eq!(look(pidfile.clone()).unwrap_err(), ended);
         child.wait().unwrap();
         assert_eq!(look(pidfile).unwrap_err(), ended);
@@ -172,10 +172,10 @@ mod tests {
     }
 
     #[test]
-    fn a_process_is_found_by_its_name() {
+    fn process_is_found_by_name() {
         let own = name_of(i32::try_from(std::process::id()).unwrap()).unwrap();
         assert!(look(ProcessCheck::Name(own)).is_ok());
         let nobody = look(ProcessCheck::Name("no such one".to_owned())).unwrap_err();
-        assert_eq!(nobody, ProcessState::Missing("no process is called no such one".to_owned()));
+        assert_eq!(nobody, ProcessState::Missing("no process named no such one".to_owned()));
     }
 }

@@ -1,4 +1,4 @@
-//! Probes a server by a protocol that the agent knows, as its [`Conversation`] directs.
+//! Runs a built-in protocol check by driving its [`Conversation`] over a connection.
 
 use super::{
     deadline::ProbeFault,
@@ -24,16 +24,16 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// Bounds [`NAMES_SPENT`], which servers never leave otherwise.
+/// Bounds [`USER_NAME_INDEX`], from which servers are never removed otherwise.
 const MAX_REMEMBERED_SERVERS: usize = 1 << 16;
 
-/// [`Occasion::names_spent`] of the servers where it is not 0.
+/// [`ProbeParams::user_name_index`] by server, where it is not 0.
 static NAMES_SPENT: Mutex<BTreeMap<SocketAddr, u8>> = Mutex::new(BTreeMap::new());
 
-/// The end of a connection that did not pass.
+/// Why an attempt did not pass.
 enum Ended {
     Fault(ProbeFault),
-    /// TLS was optional and did not work.
+    /// Optional TLS failed, so retry in plain text.
     TlsRefused,
 }
 
@@ -56,7 +56,7 @@ pub(super) async fn probe(way: ProbeWay<'_>, check: &ProtocolCheck) -> Result<Re
         let spent = names_spent().get(&way.address).copied().unwrap_or_default();
         let (local, server) = (dialogue.local, way.address);
         let occasion = Occasion { local, server, password, secret, chance: rand::random(), prefers_tls, names_spent: spent };
-        let mut conversation = recipes::conversation(check, &occasion).expect("gRPC has been handled");
+        let mut conversation = recipes::conversation(check, &occasion).expect("gRPC was handled above");
         let ended = converse(dialogue, check, conversation.as_mut(), way.deadline.until).await;
         if conversation.wants_another_name() {
             let mut names = names_spent();
@@ -68,7 +68,7 @@ pub(super) async fn probe(way: ProbeWay<'_>, check: &ProtocolCheck) -> Result<Re
         match ended {
             Ok(reason) => return Ok(reason),
             Err(Ended::Fault(fault)) => return Err(fault),
-            // This happens once at most: TLS is not optional the second time.
+            // Happens at most once: the second attempt does not try TLS.
             Err(Ended::TlsRefused) => prefers_tls = false,
         }
     }
@@ -105,7 +105,7 @@ async fn converse(
             Reaction::RetryWithoutTls => return Err(Ended::TlsRefused),
             Reaction::Pass(goodbye) => break goodbye,
             Reaction::Refused(answer) => {
-                return Err(ProbeFault::failed(format!("the answer is {}", dialogue.shown(&answer))).into());
+                return Err(ProbeFault::failed(format!("unexpected response: {}", dialogue.shown(&answer))).into());
             }
             Reaction::Failed(why) => return Err(ProbeFault::failed(why).into()),
             Reaction::Unable(why) => return Err(unable(why.to_owned()).into()),
@@ -117,8 +117,8 @@ async fn converse(
         };
     };
     if !goodbye.is_empty() {
-        // The server has passed, and may have hung up.
+        // The check has passed, and the server may already have closed.
         let _ = dialogue.send(&goodbye).await;
     }
-    Ok(dialogue.close("answered as expected").await?)
+    Ok(dialogue.close("response matched").await?)
 }

@@ -1,4 +1,5 @@
-//! The worker's side of the script runner: sends requests, and gives each report to the probe that waits for it.
+//! The worker's client of the script runner. Sends requests and routes each report to the waiting
+//! caller.
 
 use super::{
     deadline::ProbeFault,
@@ -30,19 +31,18 @@ use std::{
 use tokio::{sync::oneshot, time::timeout};
 use tokio_util::sync::CancellationToken;
 
-/// The environment variable with the number of the worker's end of the runner's socketpair. Without it there are no script checks on this node.
+/// The environment variable with the worker's descriptor of the runner socket. If it is unset, this
+/// node runs no scripts.
 pub const RUNNER_FD: &str = "LVS_AGENT_RUNNER_FD";
 
-/// The runner kills a script at its timeout and reports that at once. If no report has come so long after the timeout, the runner hangs.
+/// The runner kills a script at its timeout and reports at once. A report later than this means
+/// that the runner hangs.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// Why the socket to the script runner cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum RunnerChannelError {
-    /// What the environment names is no such socket.
-    #[error("{RUNNER_FD} names no socket: the worker is started by `lvs-agent run`, not by hand")]
+    #[error("{RUNNER_FD} is not a socket: the worker is started by `lvs-agent run`, not by hand")]
     NotASocket,
-    /// The socket failed.
     #[error("cannot use the socket to the script runner")]
     Socket(#[source] io::Error),
 }
@@ -60,23 +60,22 @@ struct RunnerSocket {
 
 #[derive(Debug)]
 enum PendingReports {
-    /// The senders of reports that are waited for, by the number of the run; at most one for each probe under way.
+    /// Report senders by run number, one per run in flight.
     For { next: u64, reports: HashMap<u64, oneshot::Sender<ScriptReport>> },
-    /// No more reports will come.
     RunnerGone,
 }
 
 impl ScriptRunner {
-    /// This node runs no scripts.
+    /// A client for a node that runs no scripts.
     pub const fn off() -> Self {
         Self(None)
     }
 
-    /// Takes the socket that this process inherited, if there is one, and serves it on the current runtime. Call it once, before anything else opens
-    /// files.
+    /// Connects over the inherited socket, if there is one. Call this once, before anything else
+    /// opens files.
     ///
     /// # Errors
-    /// The socket that the environment names cannot be used.
+    /// The inherited descriptor is unusable.
     pub fn from_inherited(tasks: &Tasks, stop: &CancellationToken) -> Result<Self, RunnerChannelError> {
         match inherit::take(RUNNER_FD) {
             Err(NotInherited::NotThere) => Ok(Self::off()),
@@ -86,23 +85,25 @@ impl ScriptRunner {
         }
     }
 
-    /// The same over any end of a pair.
+    /// Connects over one end of a socket pair.
     ///
     /// # Errors
-    /// The system's.
+    /// The socket cannot be registered with the runtime.
     pub fn serve(fd: OwnedFd, tasks: &Tasks, stop: &CancellationToken) -> io::Result<Self> {
         let waiting = Mutex::new(PendingReports::For { next: 0, reports: HashMap::new() });
         let line = Arc::new(RunnerSocket { packets: Packets::new(fd)?, life: rand::random(), waiting });
         let (reading, stopped) = (line.clone(), stop.clone());
         tasks.spawn("script reports", stop, async move {
             read_reports(reading).await;
-            // The runner is gone, and a restart of the worker would not bring it back. Probes by script fail from now on.
+            // The runner is gone, and restarting the worker would not bring it back. Script checks
+            // report "unable" from now on.
             stopped.cancelled().await;
         });
         Ok(Self(Some(line)))
     }
 
-    /// Probes `target` with `script`. The result may be a weight where the script has a `dynamic_weight`. Ends within `limit` and [`GRACE`].
+    /// Probes `target` with `script`. With `dynamic_weight` the exit code may be a weight. Returns
+    /// within `limit` plus [`GRACE`].
     pub(super) async fn probe(
         &self,
         target: &Target,
@@ -124,7 +125,8 @@ impl ScriptRunner {
         }
     }
 
-    /// Has `script` look at this node for `track`. A script that cannot be run has not passed. Ends within `limit` and [`GRACE`].
+    /// Runs the script of a track. A script that cannot be run counts as failed. Returns within
+    /// `limit` plus [`GRACE`].
     pub(super) async fn track(&self, track: &TrackName, script: &ScriptName, args: &[String], limit: Duration) -> Look {
         match self.judged(ScriptSubject::Track(track.clone()), script, args, limit).await {
             (Grade::Passed, _) => Look::Passed,
@@ -133,12 +135,12 @@ impl ScriptRunner {
         }
     }
 
-    /// Has `script` told of an event. Ends a little after `limit` at the latest.
+    /// Runs a notify script for an event. Returns shortly after `limit` at the latest.
     ///
     /// # Errors
-    /// Why it was not, or what the script says.
+    /// The script could not be run or failed.
     pub async fn tell(&self, script: &ScriptName, event: &Event, limit: Duration) -> Result<(), String> {
-        // A request has room for the event, and not for the names of all nodes.
+        // The names of all nodes would not fit into a request.
         let event = Event { seen_by: BTreeSet::new(), ..event.clone() };
         match self.judged(ScriptSubject::Event(event), script, &[], limit).await {
             (Grade::Passed, _) => Ok(()),
@@ -146,10 +148,11 @@ impl ScriptRunner {
         }
     }
 
-    /// Has `script` told what this node is for a VIP group now. Ends a little after `limit` at the latest.
+    /// Runs a notify script for this node's new state in a VIP group. Returns shortly after `limit`
+    /// at the latest.
     ///
     /// # Errors
-    /// Why it was not, or what the script says.
+    /// The script could not be run or failed.
     pub async fn tell_move(&self, script: &ScriptName, what: &GroupMove, limit: Duration) -> Result<(), String> {
         match self.judged(ScriptSubject::Move(what.clone()), script, &what.args(), limit).await {
             (Grade::Passed, _) => Ok(()),
@@ -163,7 +166,7 @@ impl ScriptRunner {
         (grade, reason.to_string())
     }
 
-    /// How the script ended, and its first line.
+    /// Runs a script and returns how it ended and its first output line.
     async fn run(&self, subject: ScriptSubject, script: &ScriptName, args: &[String], limit: Duration) -> (ScriptEnd, String) {
         let Some(line) = &self.0 else { return (ScriptEnd::Unable(OFF.to_owned()), String::new()) };
         let (script, args) = (script.clone(), args.to_vec());
@@ -187,13 +190,13 @@ impl RunnerSocket {
                 Err(error @ PacketError::Codec(_)) => without(id, ScriptEnd::Unable(error.to_string())),
             }
         };
-        let hangs = || without(id, ScriptEnd::Unable("the script runner does not answer: restart the agent".to_owned()));
+        let hangs = || without(id, ScriptEnd::Unable("the script runner is not responding: restart the agent".to_owned()));
         timeout(limit + GRACE, exchange).await.unwrap_or_else(|_| hangs())
     }
 
-    /// Registers a run, whose report can be waited for then; `None` if the runner is gone.
+    /// Registers a run, so that its report can be awaited. Returns `None` if the runner is gone.
     fn register(&self) -> Option<AwaitedReport<'_>> {
-        match &mut *self.waiting.lock().expect("no holder of this lock panics") {
+        match &mut *self.waiting.lock().expect("lock is not poisoned") {
             PendingReports::RunnerGone => None,
             PendingReports::For { next, reports } => {
                 let (sender, report) = oneshot::channel();
@@ -205,20 +208,20 @@ impl RunnerSocket {
     }
 
     fn deliver(&self, report: ScriptReport) {
-        // It is for an earlier worker.
+        // A report for a previous worker.
         if report.id.life != self.life {
             return;
         }
-        if let PendingReports::For { reports, .. } = &mut *self.waiting.lock().expect("no holder of this lock panics")
+        if let PendingReports::For { reports, .. } = &mut *self.waiting.lock().expect("lock is not poisoned")
             && let Some(asker) = reports.remove(&report.id.number)
         {
-            // The probe may have ended meanwhile.
+            // The caller may have given up meanwhile.
             let _ = asker.send(report);
         }
     }
 }
 
-/// A run whose report is waited for. Dropping it ends the waiting.
+/// A run whose report is awaited. Dropping it unregisters the run.
 struct AwaitedReport<'a> {
     line: &'a RunnerSocket,
     number: u64,
@@ -227,7 +230,7 @@ struct AwaitedReport<'a> {
 
 impl Drop for AwaitedReport<'_> {
     fn drop(&mut self) {
-        if let PendingReports::For { reports, .. } = &mut *self.line.waiting.lock().expect("no holder of this lock panics") {
+        if let PendingReports::For { reports, .. } = &mut *self.line.waiting.lock().expect("lock is not poisoned") {
             reports.remove(&self.number);
         }
     }
@@ -237,15 +240,15 @@ async fn read_reports(line: Arc<RunnerSocket>) {
     loop {
         match line.packets.receive::<ScriptReport>(MAX_REPORT_BYTES).await {
             Ok(Some(report)) => line.deliver(report),
-            Err(error @ PacketError::Codec(_)) => tracing::warn!(%error, "message of the script runner is not understood"),
-            Ok(None) => break tracing::error!("the script runner is gone, no script check is run here: restart the agent"),
+            Err(error @ PacketError::Codec(_)) => tracing::warn!(%error, "invalid message from the script runner"),
+            Ok(None) => break tracing::error!("script runner exited, script checks are unavailable on this node: restart the agent"),
             Err(PacketError::Socket(error)) => {
-                break tracing::error!(%error, "cannot read from the script runner, no script check is run here: restart the agent");
+                break tracing::error!(%error, "cannot read from the script runner, script checks are unavailable on this node: restart the agent");
             }
         }
     }
-    // Dropping the senders tells all probes that wait.
-    *line.waiting.lock().expect("no holder of this lock panics") = PendingReports::RunnerGone;
+    // Dropping the senders wakes all waiting callers.
+    *line.waiting.lock().expect("lock is not poisoned") = PendingReports::RunnerGone;
 }
 
 #[cfg(test)]
@@ -283,7 +286,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn reports_find_their_askers_in_any_order_and_those_of_another_life_none() {
+    async fn reports_are_routed_by_id_and_worker() {
         let (scripts, runner) = runner();
         let first = asked(&scripts, "a");
         let a = order(&runner).await;
@@ -299,7 +302,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_runner_that_goes_is_told_to_who_waits_and_to_who_asks_later() {
+    async fn runner_exit_fails_pending_and_later_runs() {
         let (scripts, runner) = runner();
         let waiting = asked(&scripts, "a");
         order(&runner).await;
@@ -309,15 +312,15 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_runner_that_hangs_is_not_waited_for() {
+    async fn hung_runner_times_out() {
         let (scripts, _runner) = runner();
-        assert_eq!(asked(&scripts, "a").await.unwrap(), unable("the script runner does not answer: restart the agent"));
-        let Some(line) = &scripts.0 else { panic!("it is served") };
+        assert_eq!(asked(&scripts, "a").await.unwrap(), unable("the script runner is not responding: restart the agent"));
+        let Some(line) = &scripts.0 else { panic!("the client is connected") };
         assert!(matches!(&*line.waiting.lock().unwrap(), PendingReports::For { reports, .. } if reports.is_empty()));
     }
 
     #[tokio::test]
-    async fn without_a_runner_script_checks_are_off() {
+    async fn script_checks_are_off_without_a_runner() {
         assert_eq!(asked(&ScriptRunner::off(), "a").await.unwrap(), unable(OFF));
     }
 }

@@ -1,4 +1,4 @@
-//! The TCP check: a connection is accepted.
+//! The TCP connect check.
 
 use super::{deadline::ProbeFault, way::ProbeWay};
 
@@ -16,12 +16,12 @@ mod tests {
     use tokio::net::{TcpListener, TcpSocket};
 
     #[tokio::test]
-    async fn a_listener_passes_and_a_closed_port_is_refused() {
+    async fn listener_passes_and_closed_port_fails() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let answer = ask(address, CheckKind::Tcp, 10_000).await;
         assert_eq!((answer.grade, answer.what.to_string().as_str()), (Grade::Passed, "connected"));
-        // Bound by who does not listen, so that no other test takes the port.
+        // Bound but not listening, so that no other test takes the port.
         let silent = TcpSocket::new_v4().unwrap();
         silent.bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let answer = ask(silent.local_addr().unwrap(), CheckKind::Tcp, 10_000).await;

@@ -1,4 +1,4 @@
-//! TLS from a probe to a server, with versions 1.2 and 1.3.
+//! The TLS client of probes, for TLS 1.2 and 1.3.
 
 mod ecdsa;
 mod legacy;
@@ -36,10 +36,10 @@ use verify::{Trust, Verifier};
 const NO_SHARED_SUITE: &str = "no shared cipher suite: enable ECDHE with AES-GCM on the server, or use a script check; \
                                CBC, DHE and RSA key exchange are not supported";
 const NO_SHARED_VERSION: &str = "no shared version: enable TLS 1.2 or 1.3 on the server, or use a script check";
-const CLIENT_REFUSED: &str = "the server wants a client certificate that it trusts: see `certificate` and `key`";
+const CLIENT_REFUSED: &str = "the server requires a trusted client certificate: see `certificate` and `key`";
 
-/// Speaks TLS on `stream` from now on. `protocol` is agreed on by ALPN, if it is given. Also returns
-/// a warning about the server's certificate.
+/// Performs the TLS handshake on `stream`, offering `protocol` by ALPN if given. Also returns a
+/// warning about the server's certificate, if any.
 pub(super) async fn start<S: AsyncRead + AsyncWrite + Unpin>(
     stream: S,
     tls: &TlsCheck,
@@ -80,7 +80,7 @@ pub(super) async fn start_for<S: AsyncRead + AsyncWrite + Unpin>(
     Ok((stream, note))
 }
 
-/// The fault that an alert after the handshake means. In TLS 1.3 a server refuses a client's
+/// Classifies an alert received after the handshake. In TLS 1.3 a server rejects a client
 /// certificate only then.
 pub(super) fn late_alert(error: &io::Error) -> Option<ProbeFault> {
     match error.get_ref()?.downcast_ref()? {
@@ -107,7 +107,7 @@ fn config(verifier: Verifier, client: Arc<ClientIdentity>, protocol: Option<&str
     let mut provider = ring::default_provider();
     provider.kx_groups.push(&P521Group);
     let builder = ClientConfig::builder_with_provider(Arc::new(provider));
-    let builder = builder.with_protocol_versions(&[&TLS13, &TLS12]).expect("ring speaks both");
+    let builder = builder.with_protocol_versions(&[&TLS13, &TLS12]).expect("ring supports both versions");
     let mut config = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier)).with_client_cert_resolver(client);
     config.resumption = Resumption::disabled();
     config.alpn_protocols = protocol.iter().map(|protocol| protocol.as_bytes().to_vec()).collect();
@@ -123,7 +123,7 @@ async fn verifier(tls: &TlsCheck, names: Vec<ServerName<'static>>, deadline: Pro
 async fn certificates(path: &str, deadline: ProbeDeadline) -> Result<Vec<CertificateDer<'static>>, ProbeFault> {
     let pem = files::read(path, deadline).await?;
     let all: Vec<_> = CertificateDer::pem_slice_iter(&pem).collect::<Result<_, _>>().map_err(|error| wrong(path, &error))?;
-    if all.is_empty() { Err(wrong(path, &"it holds no certificate in PEM")) } else { Ok(all) }
+    if all.is_empty() { Err(wrong(path, &"it contains no PEM certificate")) } else { Ok(all) }
 }
 
 async fn identity(client: &ClientCertificate, deadline: ProbeDeadline) -> Result<CertifiedKey, ProbeFault> {
@@ -134,15 +134,15 @@ async fn identity(client: &ClientCertificate, deadline: ProbeDeadline) -> Result
         Some(key) => Ok(Arc::new(key) as Arc<dyn SigningKey>),
         None => Err(wrong(&client.key, &error)),
     })?;
-    // rustls's own comparison cannot read a certificate of version 1.
+    // rustls's own key check cannot parse X.509 v1.
     let certified = legacy::parse(&chain[0]).map_err(|error| wrong(&client.certificate, &error))?.tbs_certificate.subject_pki.raw;
     if key.public_key().is_some_and(|public| public.as_ref() != certified) {
-        return Err(wrong(&client.certificate, &format!("it is not for the key in {}", client.key)));
+        return Err(wrong(&client.certificate, &format!("it does not match the key in {}", client.key)));
     }
     Ok(CertifiedKey::new(chain, key))
 }
 
-/// The observer's certificate, if it has one. Notes whether the server asks for it.
+/// The observer's client certificate, if any. Records whether the server requested one.
 #[derive(Debug)]
 struct ClientIdentity {
     identity: Option<Arc<CertifiedKey>>,

@@ -1,4 +1,4 @@
-//! Looks at what tracks name: a file, an interface, a process. Scripts are run by the script runner.
+//! Polls the subject of a track: a file, an interface, a process or a script.
 
 use crate::{
     base::io::plain_file,
@@ -19,29 +19,29 @@ use super::{
     script::ScriptRunner,
 };
 
-/// Longest number in a file, with blanks around it.
+/// Maximum size of a number file, including whitespace.
 const MAX_NUMBER_BYTES: u64 = 64;
 
-/// Looks at one track, again and again.
+/// Polls one track repeatedly.
 #[derive(Debug)]
 pub struct Looker {
     scripts: ScriptRunner,
     addresses: Option<Addresses>,
-    /// A file that hangs, as on a network file system that is gone, holds up one thread and no more.
+    /// A pending file read. A dead network file system thus blocks only one thread.
     under_way: Option<JoinHandle<Look>>,
-    /// The same for a pidfile.
+    /// A pending process search, kept for the same reason.
     search: Option<JoinHandle<Option<Result<Process, ProcessState>>>>,
-    /// The process that was found last. While it runs, none is looked for.
+    /// The last process found. No search runs while it is alive.
     running: Option<WatchedProcess>,
 }
 
 impl Looker {
-    /// Scripts are run by `scripts`.
     pub fn new(scripts: ScriptRunner) -> Self {
         Self { scripts, addresses: None, under_way: None, search: None, running: None }
     }
 
-    /// Looks once. Ends within the track's timeout; a script that runs into it ends a little later.
+    /// Polls once. Returns within the track's timeout, or slightly later for a script that times
+    /// out.
     pub async fn look(&mut self, track: &Track) -> Look {
         match &track.kind {
             TrackKind::Script { script, args } => self.scripts.track(&track.name, script, args, track.timeout).await,
@@ -68,7 +68,7 @@ impl Looker {
         let begin = || tokio::task::spawn_blocking(move || find([process].into()).into_values().next());
         let mut search = self.search.take().unwrap_or_else(begin);
         match timeout(limit, &mut search).await {
-            // One that cannot be watched is looked for again.
+            // A process that cannot be watched is searched for again next time.
             Ok(Ok(Some(Ok(found)))) => {
                 self.running = found.watch().ok();
                 Look::Passed
@@ -106,27 +106,27 @@ impl Looker {
         match self.addresses.insert(addresses).has_carrier(interface).await {
             Ok(Some(true)) => Look::Passed,
             Ok(Some(false)) => Look::Failed(format!("{interface} has no carrier")),
-            Ok(None) => Look::Failed(format!("there is no interface {interface}")),
+            Ok(None) => Look::Failed(format!("interface {interface} does not exist")),
             Err(error) => Look::Failed(error.to_string()),
         }
     }
 }
 
 fn too_late(limit: Duration) -> Look {
-    Look::Failed(format!("no answer within {} ms", limit.as_millis()))
+    Look::Failed(format!("timeout after {} ms", limit.as_millis()))
 }
 
 pub(super) fn file(path: &Path, expects: FileExpectation) -> Look {
     let shown = path.display();
     match (expects, std::fs::metadata(path)) {
-        (_, Err(error)) if error.kind() != ErrorKind::NotFound => Look::Failed(format!("cannot look at {shown}: {error}")),
+        (_, Err(error)) if error.kind() != ErrorKind::NotFound => Look::Failed(format!("cannot access {shown}: {error}")),
         (FileExpectation::Present, Ok(_)) | (FileExpectation::Absent, Err(_)) => Look::Passed,
-        (FileExpectation::Present, Err(_)) => Look::Failed(format!("{shown} is not there")),
-        (FileExpectation::Absent, Ok(_)) => Look::Failed(format!("{shown} is there")),
+        (FileExpectation::Present, Err(_)) => Look::Failed(format!("{shown} does not exist")),
+        (FileExpectation::Absent, Ok(_)) => Look::Failed(format!("{shown} exists")),
         (FileExpectation::Number, Err(_)) => Look::Number(0),
         (FileExpectation::Number, Ok(_)) => match number(path) {
             Ok(Some(number)) => Look::Number(number),
-            Ok(None) => Look::Failed(format!("{shown} holds no whole number")),
+            Ok(None) => Look::Failed(format!("{shown} does not contain an integer")),
             Err(error) => Look::Failed(format!("cannot read {shown}: {error}")),
         },
     }
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_file_is_there_or_not_and_holds_a_number() {
+    async fn file_presence_and_number_are_read() {
         let dir = std::env::temp_dir().join(format!("lvs-track-{}", std::process::id()));
         std::fs::create_dir_all(&dir).unwrap();
         let (there, absent) = (dir.join("there"), dir.join("absent"));
@@ -162,9 +162,9 @@ mod tests {
         for (text, found) in [
             ("7\n", Look::Number(7)),
             (" -12 ", Look::Number(-12)),
-            ("", Look::Failed(format!("{} holds no whole number", there.display()))),
-            ("7.5", Look::Failed(format!("{} holds no whole number", there.display()))),
-            (&format!("1{}", " ".repeat(64)), Look::Failed(format!("{} holds no whole number", there.display()))),
+            ("", Look::Failed(format!("{} does not contain an integer", there.display()))),
+            ("7.5", Look::Failed(format!("{} does not contain an integer", there.display()))),
+            (&format!("1{}", " ".repeat(64)), Look::Failed(format!("{} does not contain an integer", there.display()))),
         ] {
             std::fs::write(&there, text).unwrap();
             assert_eq!(look(file(&there, FileExpectation::Number)).await, found, "{text:?}");
@@ -174,18 +174,18 @@ mod tests {
         assert_eq!(look(file(&absent, FileExpectation::Absent)).await, Look::Passed);
         assert_eq!(
             look(file(&absent, FileExpectation::Present)).await,
-            Look::Failed(format!("{} is not there", absent.display()))
+            Look::Failed(format!("{} does not exist", absent.display()))
         );
-        assert_eq!(look(file(&there, FileExpectation::Absent)).await, Look::Failed(format!("{} is there", there.display())));
+        assert_eq!(look(file(&there, FileExpectation::Absent)).await, Look::Failed(format!("{} exists", there.display())));
         assert_eq!(
             look(file(&dir, FileExpectation::Number)).await,
-            Look::Failed(format!("cannot read {}: it is no file", dir.display()))
+            Look::Failed(format!("cannot read {}: not a regular file", dir.display()))
         );
         std::fs::remove_dir_all(&dir).unwrap();
     }
 
     #[tokio::test]
-    async fn a_process_runs_until_it_has_ended() {
+    async fn process_track_fails_after_exit() {
         let path = std::env::temp_dir().join(format!("lvs-track-{}.pid", std::process::id()));
         let mut child = std::process::Command::new("sleep").arg("600").spawn().unwrap();
         std::fs::write(&path, child.id().to_string()).unwrap();
@@ -196,7 +196,7 @@ mod tests {
         }
         child.kill().unwrap();
         child.wait().unwrap();
-        let ended = Look::Failed(format!("process {} of {} has ended", child.id(), path.display()));
+        let ended = Look::Failed(format!("process {} from {} has exited", child.id(), path.display()));
         let noticed = async {
             while looker.look(&track).await != ended {
                 tokio::time::sleep(Duration::from_millis(10)).await;
@@ -207,13 +207,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_interface_that_is_not_there_fails() {
+    async fn missing_interface_fails() {
         let found = look(TrackKind::Interface("no-such-if".to_owned())).await;
-        assert_eq!(found, Look::Failed("there is no interface no-such-if".to_owned()));
+        assert_eq!(found, Look::Failed("interface no-such-if does not exist".to_owned()));
     }
 
     #[tokio::test]
-    async fn without_a_runner_a_script_fails_and_says_what_is_off() {
+    async fn script_track_fails_without_a_runner() {
         let found = look(TrackKind::Script { script: "a".parse().unwrap(), args: Vec::new() }).await;
         assert_eq!(found, Look::Failed(crate::health::script::OFF.to_owned()));
     }

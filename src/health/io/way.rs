@@ -1,4 +1,4 @@
-//! The sockets of probes: where they lead, and what they leave this node by.
+//! Opens probe sockets with the check's source address, interface and mark.
 
 use super::deadline::{ProbeDeadline, ProbeFault};
 use crate::{
@@ -16,7 +16,7 @@ use tokio::{
     net::{TcpSocket, TcpStream, UdpSocket},
 };
 
-/// The way from this node to what a probe asks.
+/// The destination, source settings and deadline of one probe.
 #[derive(Clone, Copy, Debug)]
 pub struct ProbeWay<'a> {
     pub(super) address: SocketAddr,
@@ -46,40 +46,41 @@ impl ProbeWay<'_> {
         Ok(stream)
     }
 
-    /// Why there is no connection. A router on the way may say of its routes what this node's kernel says of its own, so the latter is asked again.
+    /// Classifies a failed connect. A router's ICMP error looks like a missing local route, so look
+    /// up the local route to tell them apart.
     async fn unconnected(&self, error: &Error) -> ProbeFault {
-        // For want of an address of the server's family it says the same as for want of ports.
+        // `EADDRNOTAVAIL` means either no address of the server's family or no free port.
         let is_about_routes =
             matches!(error.kind(), ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable | ErrorKind::AddrNotAvailable);
         let own = if is_about_routes { self.datagrams().await.err() } else { None };
         own.unwrap_or_else(|| ProbeFault::of_system(error))
     }
 
-    /// A socket that sends datagrams to the server, and takes them from nobody else.
+    /// Opens a UDP socket connected to the server.
     pub(super) async fn datagrams(&self) -> Result<UdpSocket, ProbeFault> {
         let socket = self.socket(Type::DGRAM, Protocol::UDP).await?;
         socket.connect(&self.address.into()).map_err(|error| ProbeFault::of_route(&error))?;
         UdpSocket::from_std(socket.into()).map_err(|error| ProbeFault::of_system(&error))
     }
 
-    /// A socket that does not block, bound as the check wants it.
+    /// Opens a non-blocking socket, bound as the check requires.
     pub(super) async fn socket(&self, kind: Type, protocol: Protocol) -> Result<Socket, ProbeFault> {
         let ProbeSource { bind, interface, mark, leaves_out_vip: _, proxy_protocol: _ } = self.source;
         let socket = Socket::new(Domain::for_address(self.address), kind.nonblocking().cloexec(), Some(protocol));
         let socket = socket.map_err(|error| ProbeFault::of_route(&error))?;
         if let Some(interface) = interface {
             let bound = socket.bind_device(Some(interface.as_bytes()));
-            bound.map_err(|error| here(&error, &format!("probes cannot leave by {interface}")))?;
+            bound.map_err(|error| here(&error, &format!("cannot bind probes to interface {interface}")))?;
         }
         if let Some(mark) = mark {
-            socket.set_mark(*mark).map_err(|error| here(&error, "probes cannot be marked"))?;
+            socket.set_mark(*mark).map_err(|error| here(&error, "cannot set the firewall mark of probes"))?;
         }
         if let Some(wanted) = bind {
-            // Large, and few checks ask for it: each connection would have room for it.
+            // Boxed, because it is large and few checks need it.
             let own = Box::pin(own_address(wanted, self.deadline)).await?;
             let bound = socket.bind(&SocketAddr::new(own, 0).into());
             bound.map_err(|error| match error.kind() {
-                ErrorKind::AddrNotAvailable => unable(format!("this node has no address {own} that probes could come from")),
+                ErrorKind::AddrNotAvailable => unable(format!("this node has no address {own} to probe from")),
                 _ => ProbeFault::of_system(&error),
             })?;
         }
@@ -87,7 +88,7 @@ impl ProbeWay<'_> {
     }
 }
 
-/// A fault of this node that only an operator can mend.
+/// An error on this node that only an operator can fix.
 pub(super) fn unable(what: String) -> ProbeFault {
     ProbeFault { grade: Grade::Unable, what: what.into() }
 }
@@ -104,10 +105,10 @@ async fn own_address(wanted: &ProbeAddress, deadline: ProbeDeadline) -> Result<I
         let listed = async { Addresses::open()?.list().await };
         listed.await.map_err(ProbeFault::skipped)
     };
-    let installed = deadline.with("looking for the own address", listing).await?;
-    // VIPs come and go, and answers to them may reach another node.
+    let installed = deadline.with("source address lookup", listing).await?;
+    // Skip VIPs: they move, so responses to them may reach another node.
     let own = installed.into_iter().find(|own| own.proto != Some(MARK) && wanted.admits(own.address));
-    own.map(|own| own.address).ok_or_else(|| unable(format!("this node has no address in {wanted} that probes could come from")))
+    own.map(|own| own.address).ok_or_else(|| unable(format!("this node has no address in {wanted} to probe from")))
 }
 
 #[cfg(test)]
@@ -126,10 +127,10 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn probes_come_from_the_address_that_is_wanted() {
+    async fn bind_sets_the_source_address() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let server = listener.local_addr().unwrap();
-        // The network's addresses are all this machine's, and one of them is on its interface.
+        // All of 127/8 is local, but only 127.0.0.1 is configured on an interface.
         for (source, comes_from) in [(from("127.0.0.9", 32), "127.0.0.9"), (from("127.0.0.0", 8), "127.0.0.1")] {
             let _stream = way(server, &source).connect().await.unwrap();
             assert_eq!(listener.accept().await.unwrap().1.ip().to_string(), comes_from);
@@ -138,25 +139,25 @@ mod tests {
         }
         for (source, what) in [(from("203.0.113.1", 32), "203.0.113.1"), (from("203.0.113.0", 24), "in 203.0.113.0/24")] {
             let fault = way(server, &source).connect().await.unwrap_err();
-            assert_eq!(fault, unable(format!("this node has no address {what} that probes could come from")));
+            assert_eq!(fault, unable(format!("this node has no address {what} to probe from")));
         }
     }
 
     #[tokio::test]
-    async fn probes_are_marked_and_leave_by_the_interface_that_is_wanted() {
+    async fn mark_and_interface_are_applied() {
         let server = "127.0.0.1:9".parse().unwrap();
         let source = ProbeSource { interface: Some("lo".to_owned()), mark: Some(7), ..ProbeSource::default() };
         match way(server, &source).socket(Type::DGRAM, Protocol::UDP).await {
             Ok(socket) => assert_eq!((socket.mark().unwrap(), socket.device().unwrap()), (7, Some(b"lo".to_vec()))),
-            // A user may not mark packets; the agent may.
+            // Unprivileged users cannot set a mark.
             Err(fault) => {
-                assert!(fault.grade == Grade::Unable && fault.what.to_string().starts_with("probes cannot "), "{fault:?}")
+                assert!(fault.grade == Grade::Unable && fault.what.to_string().starts_with("cannot "), "{fault:?}")
             }
         }
         let source = ProbeSource { interface: Some("none0".to_owned()), ..ProbeSource::default() };
         let fault = way(server, &source).socket(Type::STREAM, Protocol::TCP).await.unwrap_err();
         assert!(
-            fault.grade == Grade::Unable && fault.what.to_string().starts_with("probes cannot leave by none0: "),
+            fault.grade == Grade::Unable && fault.what.to_string().starts_with("cannot bind probes to interface none0: "),
             "{fault:?}"
         );
     }

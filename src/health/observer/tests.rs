@@ -1,4 +1,4 @@
-//! Observers by scripts of probes and alarms, on a clock of their own.
+//! Drives an observer with scripted probe results and alarms on a fake clock.
 
 use super::*;
 use crate::{model::Check, verdict::Finding};
@@ -28,7 +28,7 @@ fn answer(grade: Grade, what: &str, took_ms: u64) -> ProbeResult {
     ProbeResult { grade, what, weight: None, took: Duration::from_millis(took_ms) }
 }
 
-/// An observer and the time, in milliseconds.
+/// An observer and the elapsed time in milliseconds.
 struct Bench {
     observer: Observer,
     start: BothClocks,
@@ -51,7 +51,8 @@ impl Bench {
         Some(u64::try_from((self.observer.deadline()? - self.now().boot).as_nanos().div_ceil(1_000_000)).unwrap())
     }
 
-    /// Waits for the next probe, answers it, and returns what is told, as `seen: reason`.
+    /// Waits for the next probe, finishes it with `result`, and returns what is published as
+    /// `state: reason`.
     fn probe(&mut self, answer: ProbeResult) -> Option<String> {
         self.ms += self.wait_ms().unwrap();
         assert_eq!(
@@ -79,7 +80,7 @@ impl Bench {
 }
 
 #[test]
-fn the_first_probe_is_at_once_and_one_good_answer_is_up() {
+fn first_probe_is_immediate_and_one_pass_is_up() {
     let mut bench = Bench::new();
     assert_eq!(bench.wait_ms(), Some(0));
     assert_eq!(bench.good().as_deref(), Some("Up: 200 in 1 ms"));
@@ -87,7 +88,7 @@ fn the_first_probe_is_at_once_and_one_good_answer_is_up() {
 }
 
 #[test]
-fn a_failure_that_came_late_tells_how_late() {
+fn slow_failure_includes_its_duration() {
     let reason = |what, took_ms| answer(Grade::Failed, what, took_ms).reason();
     assert_eq!(reason("status 503", 99), "status 503");
     assert_eq!(reason("status 503", 812), "status 503 (after 812 ms)");
@@ -97,7 +98,7 @@ fn a_failure_that_came_late_tells_how_late() {
 }
 
 #[test]
-fn a_weight_that_was_told_stands_while_the_server_is_suspect() {
+fn weight_is_kept_while_suspect() {
     let mut bench = Bench::new();
     let mut weight = |grade, what: &str, weight: Option<u16>| {
         bench.probe(ProbeResult { weight: weight.map(Weight), ..answer(grade, what, 1) });
@@ -110,7 +111,7 @@ fn a_weight_that_was_told_stands_while_the_server_is_suspect() {
 }
 
 #[test]
-fn a_file_that_has_changed_is_read_at_once_also_when_the_server_is_down() {
+fn changed_file_is_read_at_once_even_when_down() {
     let mut bench = Bench::new();
     assert_eq!((bench.bad(), bench.bad()), (None, None));
     assert_eq!(bench.bad().as_deref(), Some("Down: connection refused"));
@@ -120,12 +121,12 @@ fn a_file_that_has_changed_is_read_at_once_also_when_the_server_is_down() {
     assert_eq!(bench.wait_ms(), Some(0));
     bench.observer.assignment.check.kind = CheckKind::File { path: "/x".to_owned() };
     assert_eq!(bench.good().as_deref(), Some("Down: 200 in 1 ms"));
-    assert_eq!(bench.wait_ms(), Some(100), "one more time passes before it is up");
+    assert_eq!(bench.wait_ms(), Some(100), "one more pass is needed for up");
     assert_eq!(bench.good().as_deref(), Some("Up: 200 in 1 ms"));
 }
 
 #[test]
-fn a_server_that_is_down_at_the_start_is_told_in_a_hurry() {
+fn initial_failure_is_confirmed_quickly() {
     let mut bench = Bench::new();
     assert_eq!((bench.bad(), bench.bad()), (None, None));
     assert_eq!(bench.bad().as_deref(), Some("Down: connection refused"));
@@ -133,7 +134,7 @@ fn a_server_that_is_down_at_the_start_is_told_in_a_hurry() {
 }
 
 #[test]
-fn a_failure_is_a_suspicion_at_once_and_down_a_fifth_of_a_second_later() {
+fn failure_is_suspect_at_once_and_down_after_retries() {
     let mut bench = Bench::new();
     bench.good();
     assert_eq!(bench.bad().as_deref(), Some("Suspect: connection refused"));
@@ -141,14 +142,14 @@ fn a_failure_is_a_suspicion_at_once_and_down_a_fifth_of_a_second_later() {
     assert_eq!(bench.bad(), None);
     assert_eq!(bench.bad().as_deref(), Some("Down: connection refused"));
     assert_eq!(bench.ms - suspected, 200);
-    // Back in: `rise` probes at the usual pace.
+    // Recovery takes `rise` probes at the normal interval.
     assert_eq!(bench.good(), Some("Down: 200 in 1 ms".to_owned()));
     assert!(bench.wait_ms().unwrap() >= 500);
     assert_eq!(bench.good().as_deref(), Some("Up: 200 in 1 ms"));
 }
 
 #[test]
-fn a_failed_probe_is_repeated_after_the_time_that_the_check_names() {
+fn failed_probe_is_repeated_after_retry() {
     let mut bench = Bench::new();
     bench.observer.assignment.check.retry = Some(Duration::from_millis(20));
     bench.good();
@@ -160,7 +161,7 @@ fn a_failed_probe_is_repeated_after_the_time_that_the_check_names() {
 }
 
 #[test]
-fn only_another_reason_is_told_and_not_another_latency() {
+fn new_reason_is_published_but_new_latency_is_not() {
     let mut bench = Bench::new();
     assert!(bench.probe(answer(Grade::Passed, "200", 1)).is_some());
     assert_eq!(bench.probe(answer(Grade::Passed, "200", 30)), None);
@@ -169,7 +170,7 @@ fn only_another_reason_is_told_and_not_another_latency() {
 }
 
 #[test]
-fn who_cannot_ask_says_why_once_and_takes_its_word_back() {
+fn unable_is_published_once_and_ignores_alarms() {
     let mut bench = Bench::new();
     bench.good();
     let unable = || answer(Grade::Unable, "there is no /etc/lvs-agent/checks/x", 0);
@@ -181,7 +182,7 @@ fn who_cannot_ask_says_why_once_and_takes_its_word_back() {
 }
 
 #[test]
-fn since_is_when_the_finding_changed_not_the_reason() {
+fn since_tracks_the_state_not_the_reason() {
     let mut bench = Bench::new();
     let told = |bench: &Bench| bench.observer.told.unwrap();
     bench.good();
@@ -194,7 +195,7 @@ fn since_is_when_the_finding_changed_not_the_reason() {
 }
 
 #[test]
-fn an_alarm_brings_the_next_probe_forward_but_alarms_are_no_flood() {
+fn alarms_advance_the_next_probe_at_a_limited_rate() {
     let mut bench = Bench::new();
     bench.good();
     bench.ms += 300;
@@ -208,7 +209,7 @@ fn an_alarm_brings_the_next_probe_forward_but_alarms_are_no_flood() {
 }
 
 #[test]
-fn an_alarm_during_a_probe_asks_for_another_one() {
+fn alarm_during_a_probe_schedules_another() {
     let mut bench = Bench::new();
     bench.good();
     bench.ms += bench.wait_ms().unwrap();
@@ -220,7 +221,7 @@ fn an_alarm_during_a_probe_asks_for_another_one() {
 }
 
 #[test]
-fn one_of_many_observers_asks_less_often_only_while_the_server_is_up() {
+fn many_observers_probe_less_often_only_while_up() {
     let mut bench = Bench::new();
     bench.observer.assignment.of = 11;
     (0..2).for_each(|_| drop(bench.good()));
@@ -235,7 +236,7 @@ fn one_of_many_observers_asks_less_often_only_while_the_server_is_up() {
 }
 
 #[test]
-fn one_who_says_down_is_not_alarmed() {
+fn alarm_is_ignored_while_down() {
     let mut bench = Bench::new();
     (0..3).for_each(|_| drop(bench.bad()));
     let before = bench.wait_ms();
@@ -244,7 +245,7 @@ fn one_who_says_down_is_not_alarmed() {
 }
 
 #[test]
-fn a_probe_that_ran_into_its_timeout_is_repeated_without_a_pause() {
+fn timed_out_probe_is_repeated_at_once() {
     let mut bench = Bench::new();
     bench.good();
     bench.ms += bench.wait_ms().unwrap();
@@ -255,7 +256,7 @@ fn a_probe_that_ran_into_its_timeout_is_repeated_without_a_pause() {
 }
 
 #[test]
-fn another_position_among_the_observers_keeps_what_was_found() {
+fn new_position_keeps_the_state() {
     let mut bench = Bench::new();
     bench.good();
     bench.bad();
@@ -268,7 +269,7 @@ fn another_position_among_the_observers_keeps_what_was_found() {
 
 proptest! {
     #[test]
-    fn no_script_makes_an_observer_idle_or_a_flood(script in prop::collection::vec((0_u8..5, 0_u64..400), 1..80)) {
+    fn observer_never_stalls_or_floods(script in prop::collection::vec((0_u8..5, 0_u64..400), 1..80)) {
         let mut bench = Bench::new();
         let mut probes: Vec<u64> = Vec::new();
         for (what, ms) in script {
@@ -293,7 +294,7 @@ proptest! {
 }
 
 #[test]
-fn an_alarm_during_a_long_probe_starts_a_second_one_and_both_count() {
+fn alarm_during_a_slow_probe_starts_a_second() {
     let mut bench = Bench::new();
     bench.good();
     bench.ms += bench.wait_ms().unwrap();
@@ -311,14 +312,14 @@ fn an_alarm_during_a_long_probe_starts_a_second_one_and_both_count() {
 }
 
 #[test]
-fn a_failure_is_enough_when_the_servers_node_has_fallen_silent() {
+fn one_failure_suffices_after_node_is_unreachable() {
     let mut bench = Bench::new();
     let silent = |bench: &mut Bench| bench.observer.step(ObserverEvent::NodeSilent, bench.now());
     assert_eq!(silent(&mut bench), []);
     bench.good();
     let hasty = ObserverEffect::Probe { patience: bench.observer.assignment().check.timeout / 5, replaces: true };
     assert_eq!(silent(&mut bench), std::slice::from_ref(&hasty));
-    // Its agent alone had ended.
+    // Only the agent had stopped.
     assert_eq!(bench.answer(answer(Grade::Passed, "200", 1)), None);
     assert_eq!(bench.bad().as_deref(), Some("Suspect: connection refused"));
     assert_eq!(silent(&mut bench), [hasty]);

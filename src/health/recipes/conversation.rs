@@ -1,51 +1,50 @@
-//! A protocol's dialogue as a state machine, which is given messages and says what to send. Pure.
+//! The interface of a protocol check: a state machine that takes messages and returns what to send.
 
 /// A user and a password.
 pub(super) type Login<'a> = (&'a str, &'a [u8]);
 
-/// What the observer does next.
+/// The next action of a probe.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Reaction {
-    /// It waits for the next message.
+    /// Wait for the next message.
     Listen,
-    /// It sends these bytes, and waits.
+    /// Send these bytes, then wait.
     Say(Vec<u8>),
-    /// It sends these bytes, if there are any, and goes on by TLS.
+    /// Send these bytes, if any, then start TLS.
     StartTls(Vec<u8>),
-    /// The server refuses a client with TLS that the check did not ask for: it connects again.
+    /// Reconnect in plain text: the server refuses optional TLS.
     RetryWithoutTls,
-    /// The server is well. It is sent these bytes at the end, if there are any.
+    /// The check passed. Send these bytes, if any, before closing.
     Pass(Vec<u8>),
-    /// The server is at fault, and says so with these bytes.
+    /// The check failed with this response from the server.
     Refused(Vec<u8>),
-    /// The server is at fault, for this reason.
+    /// The check failed for this reason.
     Failed(&'static str),
-    /// This cannot be found out until an operator changes what this says.
+    /// The check cannot work until an operator fixes what this describes.
     Unable(&'static str),
 }
 
-/// Where TLS is wanted.
-pub(super) const NO_TLS: &str = "the server has no TLS";
-/// Of a query.
-pub(super) const NO_ROW: &str = "the query gives no row";
+pub(super) const NO_TLS: &str = "the server does not support TLS";
+pub(super) const NO_ROW: &str = "the query returned no rows";
 
-/// One probe's part in such a protocol.
+/// The client side of one probe.
 pub trait Conversation: Send + Sync {
-    /// What the observer does at the start, and when TLS has begun.
+    /// The first action, at the start and again after the TLS handshake.
     fn begin(&mut self) -> Reaction;
 
-    /// How many of the bytes that have arrived are the next message; `None`: it is not whole yet.
+    /// The length of the next message in `received`, or `None` if it is incomplete.
     fn length(&self, received: &[u8]) -> Option<usize>;
 
-    /// What the observer does about a message.
+    /// Handles one message.
     fn hear(&mut self, message: &[u8]) -> Reaction;
 
-    /// Whether only the response to a goodbye is outstanding, so that the server may just hang up.
+    /// Returns true if only the reply to a logout is outstanding, so the server may simply close.
     fn is_leaving(&self) -> bool {
         false
     }
 
-    /// Whether the server logs a warning about the default user name, and might not about another.
+    /// Returns true if the server logs a warning for the default user name, and might not for
+    /// another.
     fn wants_another_name(&self) -> bool {
         false
     }

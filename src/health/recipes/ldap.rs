@@ -13,7 +13,6 @@ const SEQUENCE: u8 = 0x30;
 const BIND_RESPONSE: u8 = 0x61;
 const EXTENDED_RESPONSE: u8 = 0x78;
 
-/// One connection.
 pub(super) struct Ldap<'a> {
     login: Login<'a>,
     needs_tls: bool,
@@ -86,7 +85,7 @@ fn result(message: &[u8]) -> Option<(u8, u8, &[u8])> {
     Some((tag, code, element(fields)?.1))
 }
 
-/// The tag and content of the first BER element, and what follows it. `None`: it is not whole.
+/// Splits off the first BER element as tag, content and remainder. `None` if it is incomplete.
 fn element(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
     let [tag, first, rest @ ..] = bytes else { return None };
     let (digits, rest) =

@@ -4,7 +4,6 @@ use super::conversation::{Conversation, Login, Reaction, begins, command, last_l
 use crate::model::check::protocol::{AppProtocol, ProtocolCheck};
 use std::collections::VecDeque;
 
-/// One connection.
 pub(super) struct Mailbox<'a> {
     is_imap: bool,
     login: Option<Login<'a>>,
@@ -41,7 +40,7 @@ impl<'a> Mailbox<'a> {
         Self { is_imap, login, needs_tls: check.starttls, awaited: Awaited::Greeting, login_lines: VecDeque::new() }
     }
 
-    /// Sends the first of TLS, login and logout that is still to do.
+    /// Sends the next pending step: STARTTLS, login or logout.
     fn proceed(&mut self) -> Reaction {
         if let Some((user, password)) = self.login.take() {
             let pop3 = || [[b"USER ", user.as_bytes()].concat(), [b"PASS ", password].concat()].into();
@@ -59,7 +58,7 @@ impl<'a> Mailbox<'a> {
         command(&[if self.is_imap { b"a3 LOGOUT" } else { b"QUIT" }])
     }
 
-    /// Whether the line ends a response. Others are untagged data of IMAP.
+    /// Returns true if the line ends a response. Other lines are untagged IMAP data.
     fn is_last(&self, line: &[u8]) -> bool {
         if !self.is_imap {
             return begins(line, "+OK") || begins(line, "-ERR");

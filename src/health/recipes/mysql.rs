@@ -1,6 +1,7 @@
-//! MySQL and MariaDB: the handshake of protocol 10, and one query.
+//! MySQL and MariaDB: the protocol 10 handshake, and one optional query.
 //!
-//! It is gone through to its end, because a server shuts out a host that breaks off too often (`max_connect_errors`).
+//! The handshake is always completed, because a server blocks a host that aborts too often
+//! (`max_connect_errors`).
 
 use super::{
     NAME, Occasion,
@@ -9,14 +10,13 @@ use super::{
 use crate::model::check::protocol::ProtocolCheck;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, SHA256, digest};
 
-/// The length of a packet, and its number.
+/// Packet length and sequence number.
 const HEAD_BYTES: usize = 4;
-/// What a server mixes passwords with.
 const SALT_BYTES: usize = 20;
-/// A packet that begins with 0xfe and is shorter ends columns, or rows.
+/// A shorter packet that begins with 0xfe is an EOF packet, which ends the columns or rows.
 const END_BYTES: usize = 9;
 
-// Capabilities of a client.
+// Client capability flags.
 const LONG_PASSWORD: u32 = 1;
 const CONNECT_WITH_DB: u32 = 1 << 3;
 const PROTOCOL_41: u32 = 1 << 9;
@@ -32,11 +32,10 @@ const ACCOUNT_ERRORS: [u16; 4] = [1045, 1524, 1698, 3159];
 /// MySQL logs a deprecation warning for every login by this plugin.
 const SHA256_PLUGIN: &[u8] = b"sha256_password";
 
-/// COM_QUIT, and COM_QUERY without its text.
+/// `COM_QUIT` and `COM_QUERY`.
 const QUIT: u8 = 1;
 const QUERY: u8 = 3;
 
-/// One connection.
 pub(super) struct Mysql<'a> {
     check: &'a ProtocolCheck,
     user: String,
@@ -45,24 +44,24 @@ pub(super) struct Mysql<'a> {
     tls: bool,
     wants_another_name: bool,
     awaited: Awaited,
-    /// From the server's greeting, while TLS begins.
+    /// The server's greeting, kept during the TLS handshake.
     greeting: Option<Greeting>,
-    /// Of the next packet.
+    /// Sequence number of the next packet.
     number: u8,
 }
 
-/// What the next packet is about.
+/// The expected next packet.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Awaited {
     Greeting,
     Login,
-    /// The server refuses an empty password. Why it got that is said then.
+    /// The rejection of a deliberately empty password. Holds the reason to report.
     Refusal(&'static str),
     Columns,
     Row,
 }
 
-/// How a password is hidden.
+/// The authentication plugin.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Hiding {
     Native,
@@ -77,7 +76,7 @@ struct Greeting {
 }
 
 impl<'a> Mysql<'a> {
-    /// Logs in the user of the check. Without one, a server is well that refuses the one that is tried.
+    /// Logs in as the check's user. Without one, a server that rejects the default user passes.
     pub(super) fn new(check: &'a ProtocolCheck, occasion: &Occasion<'a>) -> Self {
         let user = match (&check.user, occasion.names_spent) {
             (Some(user), _) => user.clone(),
@@ -89,9 +88,9 @@ impl<'a> Mysql<'a> {
         Self { check, user, password, tls, wants_another_name: false, awaited: Awaited::Greeting, greeting: None, number: 0 }
     }
 
-    /// A packet with what it needs before it.
+    /// Prefixes the packet header.
     fn packet(&mut self, content: &[u8]) -> Vec<u8> {
-        let length = u32::try_from(content.len()).expect("names, passwords and queries have some thousand bytes").to_le_bytes();
+        let length = u32::try_from(content.len()).expect("names, passwords and queries are a few thousand bytes").to_le_bytes();
         let packet = [&length[..3], &[self.number], content].concat();
         self.number = self.number.wrapping_add(1);
         packet
@@ -111,7 +110,8 @@ impl<'a> Mysql<'a> {
         }
     }
 
-    /// The beginning of a login, which is also the request for TLS: capabilities, the longest packet, utf8.
+    /// The start of a login packet, which is also the TLS request: capabilities, maximum packet
+    /// size, utf8.
     fn client(&self) -> Vec<u8> {
         let tls = if self.tls { SSL } else { 0 };
         let database = if self.check.database.is_some() { CONNECT_WITH_DB } else { 0 };
@@ -121,7 +121,7 @@ impl<'a> Mysql<'a> {
 
     fn log_in(&mut self, greeting: &Greeting) -> Reaction {
         let hidden = greeting.hiding.hide(self.password, &greeting.salt);
-        let length = u8::try_from(hidden.len()).expect("a sum has 32 bytes at most");
+        let length = u8::try_from(hidden.len()).expect("a digest is at most 32 bytes");
         let mut login = [&self.client()[..], self.user.as_bytes(), &[0, length], &hidden[..]].concat();
         if let Some(database) = &self.check.database {
             login.extend([database.as_bytes(), &[0]].concat());
@@ -130,7 +130,7 @@ impl<'a> Mysql<'a> {
         Reaction::Say(self.packet(&login))
     }
 
-    /// The user's password is hidden in another way than the server greets with.
+    /// Handles the server's request to switch the authentication plugin.
     fn switch(&mut self, wanted: &[u8]) -> Reaction {
         let (name, salt) = text(wanted).unwrap_or((wanted, &[]));
         if name == SHA256_PLUGIN {
@@ -138,22 +138,23 @@ impl<'a> Mysql<'a> {
             return self.password();
         }
         let Some(hiding) = Hiding::called(name) else {
-            return self.unable("give the user mysql_native_password or caching_sha2_password: the agent lacks this plugin");
+            return self.unable("unsupported authentication plugin: give the user mysql_native_password or caching_sha2_password");
         };
         let hidden = hiding.hide(self.password, &salt[..salt.len().min(SALT_BYTES)]);
         Reaction::Say(self.packet(&hidden))
     }
 
-    /// The server wants the password itself: by caching_sha2_password, once after each start.
+    /// Sends the clear password, which caching_sha2_password needs once after each server start.
     fn password(&mut self) -> Reaction {
         if !self.tls && !self.password.is_empty() {
-            return self.unable("the server wants the password by TLS: enable TLS on it");
+            return self.unable("the server accepts the password only over TLS: enable TLS on it");
         }
         let password = [self.password, &[0]].concat();
         Reaction::Say(self.packet(&password))
     }
 
-    /// The server gets an empty password, since a login that breaks off counts against this node. If nobody has named the user, it is well all the same.
+    /// Finishes the login with an empty password, since an aborted one counts against this host.
+    /// Without a configured user the check still passes.
     fn unable(&mut self, what: &'static str) -> Reaction {
         let empty = self.packet(&[0]);
         if self.check.user.is_none() {
@@ -176,7 +177,8 @@ impl<'a> Mysql<'a> {
         Reaction::Pass(self.packet(&[QUIT]))
     }
 
-    /// `words` begin with `#` and five characters of SQLSTATE, except before the login.
+    /// Handles an error packet. Except before the login, `text` starts with `#` and a
+    /// five-character SQLSTATE.
     fn refused(&self, code: u16, words: &[u8]) -> Reaction {
         if self.check.user.is_none() && self.awaited == Awaited::Login && ACCOUNT_ERRORS.contains(&code) {
             return Reaction::Pass(Vec::new());
@@ -186,7 +188,7 @@ impl<'a> Mysql<'a> {
 }
 
 impl Conversation for Mysql<'_> {
-    /// The server speaks first, and by TLS the observer.
+    /// The server speaks first, except after the TLS handshake.
     fn begin(&mut self) -> Reaction {
         match self.greeting.take() {
             Some(greeting) => self.log_in(&greeting),
@@ -197,7 +199,7 @@ impl Conversation for Mysql<'_> {
     fn length(&self, received: &[u8]) -> Option<usize> {
         let [low, middle, high, _, ..] = *received else { return None };
         let length = HEAD_BYTES + usize::try_from(u32::from_le_bytes([low, middle, high, 0])).ok()?;
-        // A row may be long, and its beginning shows that it is one. An error is read to its end.
+        // The start of a row is enough, and rows can be long. An error is read completely.
         let is_row = self.awaited == Awaited::Row && received.get(HEAD_BYTES) != Some(&0xff);
         let length = if is_row { length.min(HEAD_BYTES + END_BYTES) } else { length };
         (received.len() >= length).then_some(length)
@@ -216,11 +218,12 @@ impl Conversation for Mysql<'_> {
             },
             (Awaited::Login, [0, ..]) => self.logged_in(),
             (Awaited::Login, [0xfe, wanted @ ..]) => self.switch(wanted),
-            // caching_sha2_password: the server remembers the password, or does not.
+            // caching_sha2_password: fast authentication succeeded, or full authentication is
+            // required.
             (Awaited::Login, [1, 3]) => Reaction::Listen,
             (Awaited::Login, [1, 4]) => self.password(),
             (Awaited::Login, _) => Reaction::Refused(packet.to_vec()),
-            // Done, without columns.
+            // An OK packet: the statement has no result set.
             (Awaited::Columns, [0, ..]) => Reaction::Failed(NO_ROW),
             (Awaited::Columns, _) => {
                 self.awaited = if is_end { Awaited::Row } else { Awaited::Columns };
@@ -239,7 +242,8 @@ impl Conversation for Mysql<'_> {
 impl Greeting {
     fn read(packet: &[u8]) -> Option<Self> {
         let (_, rest) = text(packet.strip_prefix(b"\x0a")?)?;
-        // A number, 8 bytes of salt, 0, capabilities of which the second byte is at 14, more of them, and from 31 the rest of the salt.
+        // Connection ID, 8 bytes of salt, a zero, capabilities (second byte at 14), and from 31 the
+        // rest of the salt.
         let salt = [rest.get(4..12)?, rest.get(31..43)?].concat();
         let name = rest.get(44..).and_then(text).map(|(name, _)| name);
         let hiding = name.and_then(Hiding::called).unwrap_or(Hiding::Native);
@@ -280,7 +284,7 @@ impl Hiding {
     }
 }
 
-/// A text up to its end, a zero, and what is behind that.
+/// Splits a NUL-terminated string from what follows it.
 fn text(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let end = bytes.iter().position(|byte| *byte == 0)?;
     Some((&bytes[..end], &bytes[end + 1..]))
@@ -297,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn a_user_logs_in_as_the_server_wants_it_and_a_query_needs_a_row() {
+    fn login_follows_the_plugin_and_query_needs_a_row() {
         let check = ProtocolCheck {
             user: Some("probe".to_owned()),
             query: Some("select 1".to_owned()),
@@ -311,7 +315,7 @@ mod tests {
         for (last, expected) in [(&b"\x011"[..], Reaction::Pass(packet(0, &[QUIT]))), (&end[..], Reaction::Failed(NO_ROW))] {
             let mut mysql = Mysql::new(&check, &occasion(Some(b"secret")));
             assert_eq!(mysql.begin(), Reaction::Listen);
-            let Reaction::Say(login) = mysql.hear(&packet(0, greeting)) else { panic!("it does not log in") };
+            let Reaction::Say(login) = mysql.hear(&packet(0, greeting)) else { panic!("expected a login packet") };
             assert!(login.ends_with(&[&b"probe\0\x14"[..], &native[..], b"mysql_native_password\0"].concat()), "{login:?}");
             let switch = mysql.hear(&packet(2, b"\xfecaching_sha2_password\0GQB4|:G6y!3}?aK4akw6\0"));
             assert_eq!(switch, Reaction::Say(packet(3, &sha2)));
@@ -339,9 +343,9 @@ mod tests {
     }
 
     #[test]
-    fn a_login_that_cannot_go_on_is_brought_to_its_end() {
+    fn unsupported_login_is_still_completed() {
         let check = ProtocolCheck { user: Some("probe".to_owned()), ..ProtocolCheck::of(AppProtocol::Mysql) };
-        for (wanted, why) in [(&[1, 4][..], "enable TLS"), (&b"\xfeclient_ed25519\0salt"[..], "lacks this plugin")] {
+        for (wanted, why) in [(&[1, 4][..], "enable TLS"), (&b"\xfeclient_ed25519\0salt"[..], "unsupported authentication plugin")] {
             let mut mysql = Mysql { awaited: Awaited::Login, ..Mysql::new(&check, &occasion(Some(b"secret"))) };
             assert_eq!(mysql.hear(&packet(4, wanted)), Reaction::Say(packet(5, &[0])));
             let refused = mysql.hear(&packet(6, b"\xff\x15\x04#28000Access denied"));

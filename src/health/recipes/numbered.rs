@@ -10,7 +10,6 @@ use crate::model::check::protocol::{
     ProtocolCheck,
 };
 
-/// One connection.
 pub(super) struct Numbered<'a> {
     check: &'a ProtocolCheck,
     login: Option<Login<'a>>,
@@ -53,7 +52,7 @@ impl<'a> Numbered<'a> {
         }
     }
 
-    /// Sends the first of TLS, login and QUIT that is still to do.
+    /// Sends the next pending step: STARTTLS, login or QUIT.
     fn proceed(&mut self) -> Reaction {
         match (self.needs_tls, self.login) {
             (true, _) => self.send(Awaited::StartTls),
@@ -104,7 +103,8 @@ impl Conversation for Numbered<'_> {
             (Ftp, Awaited::User | Awaited::Password, 200..=299) | (Nntp, Awaited::User | Awaited::Password, 281) => {
                 self.send(Awaited::Quit)
             }
-            // Clients ignore the reply to QUIT. These two say that the service is going down.
+            // Clients ignore the reply to QUIT, but 400 and 421 mean that the service is going
+            // down.
             (_, Awaited::Quit, code) if code != 400 && code != 421 => Reaction::Pass(Vec::new()),
             _ => Reaction::Refused(line.to_vec()),
         }

@@ -9,33 +9,32 @@ use crate::model::check::protocol::ProtocolCheck;
 use data_encoding::HEXLOWER;
 use md5::{Digest, Md5};
 
-/// A message's kind, and its length without the kind.
+/// The message type and length.
 const HEAD_BYTES: usize = 5;
 const VERSION: u32 = 3 << 16;
-/// Stands in the version's place.
+/// Sent in place of the protocol version.
 const TLS_REQUEST: u32 = 80_877_103;
 const SCRAM: &[u8] = b"SCRAM-SHA-256";
 
 /// Classes of SQLSTATE: lack of resources, start or shutdown, system error, internal error.
 const SERVER_FAULTS: [&[u8]; 4] = [b"53", b"57", b"58", b"XX"];
 
-// Kinds of messages of an observer.
+// Frontend message types.
 const PASSWORD: &[u8] = b"p";
 const QUERY: &[u8] = b"Q";
 const TERMINATE: &[u8] = b"X";
 
-/// One connection.
 pub(super) struct Postgresql<'a> {
     check: &'a ProtocolCheck,
     password: Option<&'a [u8]>,
-    /// Until the server has had its one proof: each costs this node some milliseconds.
+    /// Taken on first use, since each proof costs milliseconds of CPU time.
     scram: Option<Scram>,
     awaited: Awaited,
-    /// TLS is in use though the check does not ask for it.
+    /// TLS is in use although the check does not require it.
     has_optional_tls: bool,
 }
 
-/// What the next message is about.
+/// The expected next message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Awaited {
     Tls,
@@ -44,13 +43,13 @@ enum Awaited {
 }
 
 impl<'a> Postgresql<'a> {
-    /// Logs in the user of the check, if it has a password or a query.
+    /// Logs in as the check's user if the check has a password or a query.
     pub(super) fn new(check: &'a ProtocolCheck, occasion: &Occasion<'a>) -> Self {
         let awaited = if check.starttls || occasion.prefers_tls { Awaited::Tls } else { Awaited::Login };
         Self { check, password: occasion.password, scram: Some(Scram::new(occasion.chance)), awaited, has_optional_tls: false }
     }
 
-    /// Otherwise it is enough that the server would let clients in, as for `pg_isready`.
+    /// Without a login it is enough that the server accepts connections, as for `pg_isready`.
     fn logs_in(&self) -> bool {
         self.password.is_some() || self.check.query.is_some()
     }
@@ -59,14 +58,14 @@ impl<'a> Postgresql<'a> {
         self.check.user.as_deref().unwrap_or(NAME).as_bytes()
     }
 
-    /// The server says how the user is to prove who he is.
+    /// Handles an authentication request.
     fn authenticate(&mut self, method: u32, data: &[u8]) -> Reaction {
         match (method, self.password) {
             // The login is accepted, or is about to be after SCRAM's last message.
             (0 | 12, _) => Reaction::Listen,
             // The server logs any message but a password here, and is silent about a closed connection.
             _ if !self.logs_in() => Reaction::Pass(Vec::new()),
-            (_, None) => Reaction::Unable("the server wants a password: add `password_file`"),
+            (_, None) => Reaction::Unable("the server requires a password: add `password_file`"),
             (3, Some(password)) => Reaction::Say(framed(PASSWORD, &[password, &[0]])),
             (5, Some(password)) => {
                 let sum = |parts: &[&[u8]]| HEXLOWER.encode(&Md5::digest(parts.concat()));
@@ -82,13 +81,14 @@ impl<'a> Postgresql<'a> {
                 None => Reaction::Unable(NOT_UNDERSTOOD),
             },
             (_, Some(_)) => {
-                Reaction::Unable("the agent logs in by password, md5 and scram-sha-256, and the server wants another method")
+                Reaction::Unable("unsupported authentication method: use password, md5 or scram-sha-256")
             }
         }
     }
 
-    /// An error has fields, each with its kind and a zero at its end: `C` is SQLSTATE, `M` the text.
-    /// Without a login, only errors about the server itself count, not those about user or database.
+    /// Handles an error message, whose fields are a type byte and a NUL-terminated value: `C` is
+    /// the SQLSTATE, `M` the text. Without a login, only errors about the server itself count, not
+    /// those about the user or database.
     fn refused(&self, body: &[u8]) -> Reaction {
         let field = |kind: u8| body.split(|byte| *byte == 0).find_map(|field| field.strip_prefix(&[kind]));
         let state = field(b'C').unwrap_or_default();
@@ -102,7 +102,7 @@ impl<'a> Postgresql<'a> {
         Reaction::Refused(field(b'M').unwrap_or(body).to_vec())
     }
 
-    /// The server waits for a query, after the login or after the last one.
+    /// Handles `ReadyForQuery`, after the login or after the query.
     fn ready(&mut self) -> Reaction {
         match (&self.check.query, self.awaited) {
             (Some(_), Awaited::Row) => Reaction::Failed(NO_ROW),
@@ -131,7 +131,7 @@ impl Conversation for Postgresql<'_> {
             return (!received.is_empty()).then_some(1);
         }
         let [kind, a, b, c, d, ..] = *received else { return None };
-        // A row may be long, and that there is one is enough.
+        // Rows can be long, and the header already proves that there is one.
         if kind == b'D' {
             return Some(HEAD_BYTES);
         }
@@ -156,7 +156,7 @@ impl Conversation for Postgresql<'_> {
             (b'R', [a, b, c, d, data @ ..]) => self.authenticate(u32::from_be_bytes([*a, *b, *c, *d]), data),
             (b'Z', _) => self.ready(),
             (b'D', _) => Reaction::Pass(framed(TERMINATE, &[])),
-            // Notices, settings, the key for cancelling, columns, and the ends of commands, of which a query may have several.
+            // Notices, parameters, the cancel key, column descriptions and command completions.
             (b'N' | b'S' | b'K' | b'T' | b'C' | b'I', _) => Reaction::Listen,
             _ => Reaction::Refused(message.to_vec()),
         }
@@ -169,7 +169,7 @@ fn framed(kind: &[u8], parts: &[&[u8]]) -> Vec<u8> {
 }
 
 fn length(bytes: usize) -> [u8; 4] {
-    u32::try_from(bytes).expect("names, passwords and queries have some thousand bytes").to_be_bytes()
+    u32::try_from(bytes).expect("names, passwords and queries are a few thousand bytes").to_be_bytes()
 }
 
 #[cfg(test)]
@@ -178,7 +178,7 @@ mod tests {
     use crate::{health::recipes::tests::occasion, model::check::protocol::AppProtocol};
 
     #[test]
-    fn without_a_login_it_ends_as_pg_isready_does() {
+    fn without_login_it_matches_pg_isready() {
         let check = ProtocolCheck::of(AppProtocol::Postgresql);
         let heard = |message: Vec<u8>| Postgresql::new(&check, &occasion(None)).hear(&message);
         assert_eq!(heard(framed(b"R", &[b"\0\0\0\x0aSCRAM-SHA-256\0\0"])), Reaction::Pass(Vec::new()));
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_user_logs_in_as_the_server_wants_it_and_a_query_needs_a_row() {
+    fn login_follows_the_method_and_query_needs_a_row() {
         let check = ProtocolCheck {
             user: Some("probe".to_owned()),
             query: Some("select 1".to_owned()),

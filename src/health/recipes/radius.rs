@@ -1,4 +1,4 @@
-//! RADIUS: the server answers Status-Server (RFC 5997), or takes a login by Access-Request (RFC 2865).
+//! RADIUS: Status-Server (RFC 5997), or a login with Access-Request (RFC 2865).
 
 use super::{
     NAME,
@@ -7,14 +7,14 @@ use super::{
 use hmac::{Hmac, KeyInit, Mac};
 use md5::{Digest, Md5};
 
-// Codes of packets.
+// Packet codes.
 const ACCESS_REQUEST: u8 = 1;
 const ACCESS_ACCEPT: u8 = 2;
 const ACCESS_REJECT: u8 = 3;
 const ACCESS_CHALLENGE: u8 = 11;
 const STATUS_SERVER: u8 = 12;
 
-// Types of attributes.
+// Attribute types.
 const USER_NAME: u8 = 1;
 const USER_PASSWORD: u8 = 2;
 const NAS_IDENTIFIER: u8 = 32;
@@ -23,19 +23,19 @@ const MESSAGE_AUTHENTICATOR: u8 = 80;
 /// A packet's code, identifier, length and authenticator.
 const HEAD_BYTES: usize = 20;
 
-/// One question and its answer.
 pub(super) struct Radius<'a> {
     secret: &'a [u8],
     request: Vec<u8>,
 }
 
 impl<'a> Radius<'a> {
-    /// Asks a server that has the same `secret` whether it is there, or lets a user in with a password.
+    /// Builds an Access-Request if there is a login, or else a Status-Server request.
     pub(super) fn new(login: Option<(&str, &[u8])>, secret: &'a [u8], chance: [u8; 16]) -> Self {
         Self { secret, request: request(login, secret, chance) }
     }
 
-    /// The code of the answer that these bytes are. Others are ignored, also those of a server that has another secret (RFC 2865 §3).
+    /// The code of a valid response. Anything else is ignored, including responses made with
+    /// another secret (RFC 2865 §3).
     fn answer(&self, datagram: &[u8]) -> Option<u8> {
         let [code, id, high, low, ..] = *datagram else { return None };
         let whole = datagram.get(..usize::from(u16::from_be_bytes([high, low])))?;
@@ -44,7 +44,8 @@ impl<'a> Radius<'a> {
         (id == self.request[1] && sum == head[4..] && self.is_authentic(whole)?).then_some(code)
     }
 
-    /// Whether a Message-Authenticator is right or absent (RFC 3579 §3.2). `None`: the packet is malformed.
+    /// Returns true if the Message-Authenticator is correct or absent (RFC 3579 §3.2), and `None`
+    /// for a malformed packet.
     fn is_authentic(&self, packet: &[u8]) -> Option<bool> {
         let mut at = HEAD_BYTES;
         while let [kind, length, ..] = packet[at..] {
@@ -81,7 +82,8 @@ impl Conversation for Radius<'_> {
     }
 }
 
-/// With a Message-Authenticator (RFC 3579 §3.2), since many servers ignore requests that have none.
+/// Includes a Message-Authenticator (RFC 3579 §3.2), since many servers ignore requests without
+/// one.
 fn request(login: Option<(&str, &[u8])>, secret: &[u8], chance: [u8; 16]) -> Vec<u8> {
     let (code, attributes) = match login {
         None => (STATUS_SERVER, attribute(NAS_IDENTIFIER, NAME.as_bytes())),
@@ -110,8 +112,7 @@ fn attribute(kind: u8, value: &[u8]) -> Vec<u8> {
     [&[kind, length][..], value].concat()
 }
 
-/// Mixes each 16 bytes of a password with a sum of the secret and the 16 bytes before them (RFC 2865 §5.2), which allows 128 bytes: what is beyond them is
-/// cut off.
+/// Hides a password as RFC 2865 §5.2 specifies, truncated to the 128 bytes that it allows.
 fn hidden(password: &[u8], secret: &[u8], chance: [u8; 16]) -> Vec<u8> {
     let mut before = chance;
     let blocks = password[..password.len().min(128)].chunks(16).flat_map(|block| {
@@ -132,7 +133,7 @@ mod tests {
 
     /// RFC 2865 §7.1: the user nemo with the password arctangent, and the secret xyzzy5461.
     #[test]
-    fn a_password_is_hidden_as_the_rfc_shows_it() {
+    fn password_hiding_matches_the_rfc_example() {
         let chance = *b"\x0f\x40\x3f\x94\x73\x97\x80\x57\xbd\x83\xd5\xcb\x98\xf4\x22\x7a";
         let expected = b"\x0d\xbe\x70\x8d\x93\xd4\x13\xce\x31\x96\xe4\x3f\x78\x2a\x0a\xee";
         assert_eq!(hidden(b"arctangent", b"xyzzy5461", chance), expected);
@@ -150,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_counts_if_it_is_one_to_this_request_and_of_a_server_with_the_secret() {
+    fn response_must_match_request_and_secret() {
         let answer = |code: u8, secret: &[u8], chance: [u8; 16]| {
             let head = [code, chance[0], 0, 20];
             [&head[..], &sum(&[&head, &chance, secret])].concat()

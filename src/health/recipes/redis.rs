@@ -3,10 +3,9 @@
 use super::conversation::{Conversation, Reaction, begins, through_line};
 use crate::model::check::protocol::ProtocolCheck;
 
-/// One connection.
 pub(super) struct Redis<'a> {
     user: Option<&'a str>,
-    /// Until the server has accepted it.
+    /// Cleared once the server has accepted it.
     password: Option<&'a [u8]>,
 }
 

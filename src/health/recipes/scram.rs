@@ -1,4 +1,4 @@
-//! A client's part of SCRAM-SHA-256 (RFC 5802, RFC 7677), without channel binding.
+//! The client side of SCRAM-SHA-256 (RFC 5802, RFC 7677), without channel binding.
 
 use data_encoding::BASE64;
 use ring::{
@@ -8,12 +8,11 @@ use ring::{
 };
 use std::num::NonZeroU32;
 
-/// Most rounds that a server may ask for: each probe makes them anew, and these take some ten milliseconds.
+/// Maximum iteration count. Every probe pays it, and this many take about 10 ms.
 const MAX_ROUNDS: u32 = 32_768;
-/// Why there is no answer to the server's first message.
-pub(super) const NOT_UNDERSTOOD: &str = "the server's SCRAM is not understood, or has more than 32768 iterations";
+pub(super) const NOT_UNDERSTOOD: &str = "the server's SCRAM challenge is invalid or has more than 32768 iterations";
 
-/// One login. The server's own proof is not verified: its certificate says who it is.
+/// One login. The server's proof is not verified; its certificate identifies it.
 pub(super) struct Scram {
     nonce: String,
 }
@@ -23,7 +22,7 @@ impl Scram {
         Self { nonce: format!("{:032x}", u128::from_be_bytes(chance)) }
     }
 
-    /// The first message. The server knows by other means who logs in.
+    /// The client-first message. PostgreSQL takes the user name from the startup packet.
     pub(super) fn first(&self) -> String {
         format!("n,,{}", self.bare())
     }
@@ -32,7 +31,7 @@ impl Scram {
         format!("n=,r={}", self.nonce)
     }
 
-    /// The answer to the server's first message; `None`: [`NOT_UNDERSTOOD`].
+    /// The client-final message, or `None` for [`INVALID_CHALLENGE`].
     pub(super) fn last(&self, password: &[u8], challenge: &[u8]) -> Option<String> {
         let challenge = std::str::from_utf8(challenge).ok()?;
         let value = |key: &str| challenge.split(',').find_map(|part| part.strip_prefix(key));
@@ -58,9 +57,9 @@ impl Scram {
 mod tests {
     use super::*;
 
-    /// RFC 7677 §3, but for the user's name, which PostgreSQL does not want here.
+    /// The example of RFC 7677 §3, without the user name, which PostgreSQL omits here.
     #[test]
-    fn the_proof_is_the_one_that_a_server_works_out() {
+    fn proof_matches_the_reference() {
         let scram = Scram { nonce: "rOprNGfwEbeRWgbNEkqO".to_owned() };
         let challenge = "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096";
         let expected =

@@ -8,7 +8,6 @@ use crate::model::check::{protocol::ProtocolCheck, steps::Transport};
 
 const VERSION: &str = "SIP/2.0 ";
 
-/// One request and its responses.
 pub(super) struct Sip {
     request: String,
 }

@@ -1,4 +1,4 @@
-//! Dialogues as transcripts: `>` is sent by the observer, `<` by the server, and `TLS` begins TLS.
+//! Tests from transcripts: `>` is sent by the probe, `<` by the server, and `TLS` starts TLS.
 
 use super::{conversation::Reaction, *};
 use crate::model::check::protocol::AppProtocol::{Ftp, Imap, Ldap, Nntp, Pop3, Redis, Sip, Smtp};
@@ -7,7 +7,7 @@ pub(super) fn occasion(password: Option<&[u8]>) -> Occasion<'_> {
     Occasion { password, ..Occasion::plain("10.0.0.2:40000".parse().unwrap(), "10.0.0.1:5060".parse().unwrap()) }
 }
 
-/// Plays the lines of a transcript, which `|` separates, byte by byte. Returns the last reaction.
+/// Plays the `|`-separated lines of a transcript byte by byte, and returns the last action.
 fn play(protocol: AppProtocol, password: Option<&str>, transcript: &str) -> Reaction {
     let (user, starttls) = (password.map(|_| "u".to_owned()), transcript.contains("|TLS|"));
     let check = ProtocolCheck { user, starttls, ..ProtocolCheck::of(protocol) };
@@ -77,7 +77,7 @@ fn refusals_fail_with_their_line() {
 fn sip_names_its_port_and_skips_provisional_responses() {
     let check = ProtocolCheck::of(Sip);
     let mut sip = conversation(&check, &occasion(None)).unwrap();
-    let Reaction::Say(request) = sip.begin() else { panic!("it sends nothing") };
+    let Reaction::Say(request) = sip.begin() else { panic!("expected a request") };
     assert!(String::from_utf8(request).unwrap().contains("Via: SIP/2.0/UDP 10.0.0.2:40000;"));
     assert_eq!(sip.hear(b"SIP/2.0 100 Trying\r\n"), Reaction::Listen);
     assert_eq!(sip.hear(b"Via: x\r\n\r\nSIP/2.0 404 \r\n"), Reaction::Pass(Vec::new()));

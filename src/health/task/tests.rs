@@ -1,4 +1,4 @@
-//! Whole observers in virtual time: three nodes, one server, and gossip as late as it may be.
+//! Tests of the health task in virtual time, with three nodes, one server and delayed gossip.
 
 use super::*;
 use crate::{
@@ -17,7 +17,7 @@ use std::{
 };
 use tokio::time::{Instant, sleep};
 
-/// tokio's clock, which a paused runtime moves, and a Unix time that is off by so much.
+/// tokio's pausable clock, plus a Unix time with a fixed error.
 struct TestClock {
     start: Instant,
     unix_error: Duration,
@@ -33,7 +33,7 @@ impl Clock for TestClock {
     }
 }
 
-/// A server that answers within a millisecond, or refuses.
+/// A server that responds within a millisecond, or refuses once it has crashed.
 #[derive(Clone, Default)]
 struct Server {
     crashed: Arc<AtomicBool>,
@@ -50,7 +50,7 @@ impl Prober for Server {
         }
     }
 
-    /// It has no VIP but those with port 80.
+    /// Responds only on VIPs with port 80.
     async fn ask_for_vips(&self, (_, asked): &ServerInPath, _: Duration) -> Option<crate::verdict::Reason> {
         asked.vips.iter().any(|vip| matches!(vip, AskedFor::Connection(to) if to.port() != 80)).then(|| "no answer".into())
     }
@@ -60,7 +60,7 @@ fn target(server: &str) -> Target {
     Target { service: "web".parse().unwrap(), server: server.parse().unwrap() }
 }
 
-/// Each server has a port of its own.
+/// Each server has its own port.
 fn assignment(server: &str, position: usize) -> Assignment {
     let check = Check { fall: 3, ..Check::of(CheckKind::Tcp) };
     let port = server[1..].parse().unwrap();
@@ -97,7 +97,7 @@ impl Node {
     }
 }
 
-/// Three observers of one server. What one says reaches the others after `gossip`, or never.
+/// Three observers of one server. Their results reach each other after `gossip`, or never.
 fn three_observers(server: &Server, gossip: Option<Duration>, unix_errors: [Duration; 3]) -> Vec<Node> {
     let start = Instant::now();
     let nodes: Vec<Node> = (0..3).map(|i| Node::start(server.clone(), inputs(&[("r1", i)]), start, unix_errors[i])).collect();
@@ -129,7 +129,7 @@ fn three_observers(server: &Server, gossip: Option<Duration>, unix_errors: [Dura
     nodes
 }
 
-/// How long after a crash at `phase` of the interval two of three observers say down.
+/// The time from a crash at `phase` of the interval until two of three observers report down.
 async fn noticed_after(phase: Duration, gossip: Option<Duration>, unix_errors: [Duration; 3]) -> Duration {
     let server = Server::default();
     let nodes = three_observers(&server, gossip, unix_errors);
@@ -153,38 +153,39 @@ async fn mean_and_worst(gossip: Option<Duration>, unix_errors: [Duration; 3]) ->
     (all.iter().sum::<Duration>() / 50, all.into_iter().max().unwrap())
 }
 
-/// Interval T = 1 s, three observers, `fall` 3, quick probes 100 ms apart. Somebody's turn comes within T/3 of the crash, T/6 on average;
-/// the suspicion takes g to reach the others, which probe at once; two more failures take 200 ms:
-/// T/6 + g + 0.2 s on average, T/3 + g + 0.2 s at worst. With gossip as slow as two rounds of 100 ms that is 567 and 733 ms.
+/// Interval T = 1 s, three observers, `fall` 3, retries 100 ms apart. The first probe comes within
+/// T/3 of the crash, T/6 on average. The alarm takes g to reach the others, which probe at once,
+/// and two more failures take 200 ms. That is T/6 + g + 0.2 s on average and T/3 + g + 0.2 s at
+/// worst: 567 and 733 ms with g = 200 ms.
 #[tokio::test(start_paused = true)]
-async fn a_majority_notices_a_crash_in_half_a_second_on_average() {
+async fn majority_detects_a_crash_in_half_a_second() {
     let (mean, worst) = mean_and_worst(Some(Duration::from_millis(200)), [Duration::ZERO; 3]).await;
     assert!(mean < Duration::from_millis(580), "mean {mean:?}");
     assert!(worst < Duration::from_millis(760), "worst {worst:?}");
-    // As gossip mostly is: a change is told at once.
+    // The usual case: changes are gossiped immediately.
     let (mean, worst) = mean_and_worst(Some(Duration::from_millis(10)), [Duration::ZERO; 3]).await;
     assert!(mean < Duration::from_millis(400), "mean {mean:?}");
     assert!(worst < Duration::from_millis(570), "worst {worst:?}");
 }
 
-/// Without any alarm the second turn comes within 2T/3, and 200 ms later there is a majority.
+/// Without alarms the second observer probes within 2T/3, and the majority follows 200 ms later.
 #[tokio::test(start_paused = true)]
-async fn a_crash_is_noticed_within_a_second_without_gossip_of_suspicions() {
+async fn crash_is_detected_within_a_second_without_gossip() {
     let (_, worst) = mean_and_worst(None, [Duration::ZERO; 3]).await;
     assert!(worst < Duration::from_millis(890), "worst {worst:?}");
 }
 
-/// Clocks that disagree so that all take their turn at once: within T, and 200 ms.
+/// With clocks skewed so that all slots coincide, detection takes at most T + 200 ms.
 #[tokio::test(start_paused = true)]
-async fn clocks_that_disagree_cost_the_turns_and_nothing_else() {
+async fn clock_skew_only_spoils_staggering() {
     let same_turn = [0, 333, 667].map(Duration::from_millis);
     let (mean, worst) = mean_and_worst(Some(Duration::from_millis(10)), same_turn).await;
-    assert!(mean > Duration::from_millis(550), "mean {mean:?}: the turns were not spoilt");
+    assert!(mean > Duration::from_millis(550), "mean {mean:?}: the slots did not coincide");
     assert!(worst < Duration::from_millis(1230), "worst {worst:?}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_recovery_takes_rise_probes_and_is_told() {
+async fn recovery_takes_rise_probes() {
     let server = Server::default();
     server.crashed.store(true, Ordering::Relaxed);
     let node = Node::start(server.clone(), inputs(&[("r1", 0)]), Instant::now(), Duration::ZERO);
@@ -196,7 +197,7 @@ async fn a_recovery_takes_rise_probes_and_is_told() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_up_server_is_asked_once_an_interval_and_told_once() {
+async fn healthy_server_is_probed_each_interval_and_published_once() {
     let server = Server::default();
     let mut node = Node::start(server.clone(), inputs(&[("r1", 0)]), Instant::now(), Duration::ZERO);
     sleep(Duration::from_secs(100)).await;
@@ -208,9 +209,9 @@ async fn an_up_server_is_asked_once_an_interval_and_told_once() {
     assert!(!node.said.has_changed().unwrap());
 }
 
-/// Three services have the same server, and each asks for its own VIP. One starts later than the others.
+/// Three services share a server, each with its own VIP. Two are added later.
 #[tokio::test(start_paused = true)]
-async fn targets_that_are_asked_the_same_are_probed_once_and_judged_each_by_its_vip() {
+async fn shared_probe_has_separate_in_path_checks() {
     let of = |service: &str, port: u16| {
         let vips = vec![AskedFor::Connection(SocketAddr::from(([192, 0, 2, 100], port)))];
         let (server, forward) = ("10.0.0.1".parse().unwrap(), ForwardMethod::Dr);
@@ -238,7 +239,7 @@ async fn targets_that_are_asked_the_same_are_probed_once_and_judged_each_by_its_
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_server_whose_translated_answers_do_not_come_back_stays_up_and_the_holder_says_so() {
+async fn missing_nat_return_path_only_warns() {
     let own = ("front".parse::<VipName>().unwrap(), "d1".parse::<NodeName>().unwrap());
     let vips = vec![AskedFor::Connection("10.0.0.1:8080".parse().unwrap())];
     let (server, forward, returns_to) = ("10.0.0.1".parse().unwrap(), ForwardMethod::Nat, Some(own.clone()));
@@ -255,7 +256,7 @@ async fn a_server_whose_translated_answers_do_not_come_back_stays_up_and_the_hol
 }
 
 #[tokio::test(start_paused = true)]
-async fn removed_targets_stop_changed_ones_start_anew_and_others_keep_what_they_know() {
+async fn reassignment_stops_restarts_or_keeps_observers() {
     let server = Server::default();
     let node = Node::start(server.clone(), inputs(&[("r1", 0), ("r2", 0), ("r3", 0)]), Instant::now(), Duration::ZERO);
     sleep(Duration::from_secs(2)).await;
@@ -276,7 +277,7 @@ async fn removed_targets_stop_changed_ones_start_anew_and_others_keep_what_they_
     assert_eq!(server.asked.load(Ordering::Relaxed), asked);
 }
 
-/// Answers at port 1 alone.
+/// Responds only on port 1.
 #[derive(Clone)]
 struct OnePort;
 
@@ -292,7 +293,7 @@ impl Prober for OnePort {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_server_that_fails_one_of_its_checks_is_down_until_that_check_is_gone() {
+async fn one_failing_check_keeps_the_server_down() {
     let by = |assignment: Assignment| {
         let assignments = Arc::new(BTreeMap::from([(target("r1"), assignment.into())]));
         HealthInputs { assignments, ..HealthInputs::default() }
@@ -308,7 +309,7 @@ async fn a_server_that_fails_one_of_its_checks_is_down_until_that_check_is_gone(
     assert_eq!(node.seen("r1"), Some(Finding::Up));
 }
 
-/// All stay silent until the timeout but the first.
+/// Every server except the first times out.
 #[derive(Clone, Default)]
 struct SilentButOne {
     first: Server,
@@ -332,7 +333,7 @@ impl Prober for SilentButOne {
     }
 }
 
-/// So many servers, each asked with a timeout of a second.
+/// Inputs with this many servers, each with a timeout of one second.
 fn many(servers: usize) -> HealthInputs {
     let names: Vec<String> = (0..servers).map(|i| format!("s{i}")).collect();
     let mut inputs = inputs(&names.iter().map(|name| (name.as_str(), 0)).collect::<Vec<_>>());

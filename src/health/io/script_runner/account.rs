@@ -1,57 +1,51 @@
 //! Looks up the user that scripts run as, which is never root.
 //!
-//! It reads `/etc/passwd` itself. libc would load modules of directory services (nsswitch.conf(5)) into a process that may become any user, would
-//! wait for them at boot, and a statically linked program crashes on them.
+//! `/etc/passwd` is parsed directly. libc would load NSS modules (nsswitch.conf(5)) into a process
+//! that can become any user, would block on them at boot, and crashes on them in a static binary.
 
 use crate::config::{agent::ScriptUser, io::read_text};
 use rustix::process::{Gid, Uid};
 use std::{fs::File, io, path::Path};
 
-/// The machine's users (passwd(5)).
 const PASSWD: &str = "/etc/passwd";
-/// A longer file is refused.
 const MAX_PASSWD_BYTES: u64 = 16 << 20;
 
-/// A user of this machine that is not root.
+/// A local user other than root.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Account {
-    /// Its name, for messages.
     pub name: String,
-    /// Its number.
     pub uid: Uid,
-    /// Its group. Scripts have no supplementary groups.
+    /// The primary group. Scripts have no supplementary groups.
     pub gid: Gid,
 }
 
-/// Why scripts cannot be run as the user that agent.toml names.
+/// The user named in agent.toml is unusable.
 #[derive(Debug, thiserror::Error)]
 pub enum AccountError {
-    /// There is no such user.
     #[error(
-        "agent.toml, [scripts] user: there is no {0} in {PASSWD}: make one with `useradd --system --shell /usr/sbin/nologin NAME`, or name another"
+        "agent.toml, [scripts] user: {0} is not in {PASSWD}: create it with `useradd --system --shell /usr/sbin/nologin NAME`, or name another user"
     )]
     Unknown(String),
-    /// It is root, or its group is root's, which owns too much.
+    /// The user is root, or has root's group, which owns too much.
     #[error(
         "agent.toml, [scripts] user: {0} is user or group 0: give scripts a user of their own (useradd --system --shell /usr/sbin/nologin lvs-check)"
     )]
     Root(String),
-    /// The file cannot be read.
     #[error("agent.toml, [scripts] user: cannot read {PASSWD}")]
     LookUp(#[source] io::Error),
 }
 
 impl Account {
-    /// Looks a user up among the machine's users.
+    /// Looks up a local user.
     ///
     /// # Errors
-    /// There is no such user, or it is root.
+    /// The user does not exist or is root.
     pub fn look_up(user: &ScriptUser) -> Result<Self, AccountError> {
         let text = File::open(Path::new(PASSWD)).and_then(|file| read_text(file, MAX_PASSWD_BYTES));
         Self::find(&text.map_err(AccountError::LookUp)?, user)
     }
 
-    /// The first entry that fits, as libc does it. Malformed lines are skipped.
+    /// Returns the first matching entry, as libc does. Malformed lines are skipped.
     fn find(passwd: &str, user: &ScriptUser) -> Result<Self, AccountError> {
         let fits = |name: &str, uid: u32| match user {
             ScriptUser::Name(wanted) => wanted == name,
@@ -65,7 +59,7 @@ impl Account {
     }
 }
 
-/// Reads `name:password:uid:gid:…`. -1 is no user and no group (setresuid(2)).
+/// Parses `name:password:uid:gid:…`. -1 is not a valid ID (setresuid(2)).
 fn entry(line: &str) -> Option<(&str, u32, u32)> {
     let mut fields = line.split(':');
     let name = fields.next().filter(|name| !name.is_empty())?;
@@ -85,21 +79,21 @@ mod tests {
     }
 
     #[test]
-    fn a_user_is_found_by_name_and_by_number() {
+    fn user_is_found_by_name_or_id() {
         let account = Account { name: "lvs-check".to_owned(), uid: Uid::from_raw(997), gid: Gid::from_raw(996) };
         assert_eq!(find(ScriptUser::Name("lvs-check".to_owned())), Ok(account.clone()));
         assert_eq!(find(ScriptUser::Id(997)), Ok(account));
-        assert!(Account::look_up(&ScriptUser::Id(0)).is_err(), "this machine's own file");
+        assert!(Account::look_up(&ScriptUser::Id(0)).is_err(), "root is refused in the real /etc/passwd");
     }
 
     #[test]
-    fn root_and_its_group_are_refused_and_who_is_not_there_is_said_how_to_make() {
+    fn root_and_unknown_users_are_refused() {
         for root in [ScriptUser::Name("root".to_owned()), ScriptUser::Id(0), ScriptUser::Name("operator".to_owned())] {
             assert!(find(root).unwrap_err().contains("is user or group 0"));
         }
         for unknown in ["no-such-user", "broken", "bad", "minus", "x"] {
             let why = find(ScriptUser::Name(unknown.to_owned())).unwrap_err();
-            assert!(why.contains("[scripts] user: there is no ") && why.contains("useradd --system"), "{why}");
+            assert!(why.contains(" is not in /etc/passwd") && why.contains("useradd --system"), "{why}");
         }
     }
 }

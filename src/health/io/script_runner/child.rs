@@ -1,4 +1,5 @@
-//! One run of a script: starts it with the rights of its user and no files of the runner, reads its first line, kills its whole process group.
+//! One script process. Starts it as the script user without the runner's descriptors, reads its
+//! first line and kills its process group.
 
 use super::{account::Account, descendants::kill_tree};
 use crate::health::script::{FirstLine, ScriptEnd, ScriptRun};
@@ -26,14 +27,13 @@ use tokio::{
 
 /// The search path of scripts.
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-/// A process's weight when the kernel kills processes for want of memory (proc(5)).
+/// The process's OOM killer adjustment (proc(5)).
 const OOM_SCORE: &CStr = c"/proc/self/oom_score_adj";
-/// Most bytes of a script's output that are read at a time.
 const CHUNK_BYTES: usize = 4 << 10;
-/// Most bytes that are read from the pipe after the script has ended: the usual size of a pipe.
+/// Maximum bytes drained from the pipe after the script has exited: the default pipe capacity.
 const LEFT_BYTES: usize = 64 << 10;
 
-/// A script under way. Dropping it kills its process group.
+/// A running script. Dropping it kills its process group.
 #[derive(Debug)]
 pub struct Script {
     group: Group,
@@ -42,8 +42,8 @@ pub struct Script {
     line: FirstLine,
 }
 
-/// A process that leads a session and a process group. It is reaped only after its group has been killed, so that no other group has its number by
-/// then.
+/// A session and process group leader. It is reaped only after the group has been killed, so that
+/// its ID cannot have been reused by then.
 #[derive(Debug)]
 struct Group {
     leader: Child,
@@ -54,13 +54,13 @@ struct Group {
 impl Group {
     fn kill(&self) {
         match kill_process_group(self.number, Signal::KILL) {
-            // No process is left in it.
+            // `ESRCH`: the group is empty.
             Ok(()) | Err(rustix::io::Errno::SRCH) => {}
             Err(error) => tracing::error!(%error, group = self.number.as_raw_pid(), "cannot kill a script"),
         }
     }
 
-    /// Kills it at once, because its end could not be noticed.
+    /// Kills the group immediately, because its exit cannot be watched.
     fn give_up(mut self, why: io::Error) -> ScriptEnd {
         self.kill();
         let _ = self.leader.wait();
@@ -78,10 +78,10 @@ impl Drop for Group {
 }
 
 impl Script {
-    /// Starts `file` as `user`. Call it from the runner's main thread, whose end kills the script.
+    /// Starts `file` as `user`. Call this on the runner's main thread, whose exit kills the script.
     ///
     /// # Errors
-    /// How the run has ended.
+    /// The script could not be started.
     pub fn start(file: &Path, order: &ScriptRun, user: &Account) -> Result<Self, ScriptEnd> {
         let (output, theirs) = io::pipe().map_err(without("a pipe"))?;
         let output = pipe::Receiver::from_owned_fd(output.into()).map_err(without("a pipe"))?;
@@ -91,23 +91,23 @@ impl Script {
         command.env_clear().env("PATH", PATH);
         command.envs(order.subject.variables());
         let (runner, dear, user_ids) = (rustix::process::getpid(), is_dear(), (user.uid, user.gid));
-        // SAFETY: only system calls between fork and exec, on values made before the fork.
+        // SAFETY: only system calls run between fork and exec, on values created before the fork.
         unsafe { command.pre_exec(move || become_user(runner, dear, user_ids)) };
         let leader = command.spawn().map_err(|error| cannot_run(file, user, &error))?;
-        // `command` has the other end of the pipe open, so the output would never end.
+        // `command` holds the write end of the pipe, which would prevent EOF.
         drop(command);
         let number = Pid::from_child(&leader);
         let group = Group { leader, number, over: false };
         let ended = pidfd_open(number, PidfdFlags::empty()).map_err(io::Error::from);
-        // SAFETY: an `OwnedFd` keeps its descriptor open, and the same, for as long as it lives.
+        // SAFETY: an `OwnedFd` keeps the same descriptor open for its whole lifetime.
         match ended.and_then(|fd| Ok(unsafe { AsyncFd::register_with_interest(fd, Interest::READABLE) }?)) {
             Ok(ended) => Ok(Self { group, ended, output: Some(output), line: FirstLine::default() }),
             Err(error) => Err(group.give_up(error)),
         }
     }
 
-    /// Waits until the script has ended, or kills it after `limit`. Then no process of its group runs any more. Returns how it ended and its first
-    /// line. Afterwards call [`Script::gone`].
+    /// Waits for the script to exit, or kills it after `limit`, then kills the rest of its group.
+    /// Returns how it ended and its first line. Call [`Script::wait_reaped`] afterwards.
     pub async fn end(&mut self, limit: Duration) -> (ScriptEnd, String) {
         let deadline = Instant::now() + limit;
         let mut chunk = [0; CHUNK_BYTES];
@@ -118,7 +118,8 @@ impl Script {
                     None => std::future::pending().await,
                 }
             };
-            // All arms are cancel-safe. In this order, so that a script that writes without end is still seen to end.
+            // All arms are cancel-safe. Output comes last, so that endless output cannot hide an
+            // exit.
             tokio::select! {
                 biased;
                 _ = self.ended.readable() => break true,
@@ -132,14 +133,15 @@ impl Script {
         if !in_time {
             kill_tree(self.group.number).await;
         }
-        // This kills the processes that the script has started, too, also if it has ended by itself.
+        // Also kills processes left behind by a script that exited normally.
         self.group.kill();
         self.read_what_is_left();
         let ended = if in_time { self.reap() } else { ScriptEnd::TimedOut };
         (ended, self.line.text())
     }
 
-    /// Waits until the process is gone. One that sleeps in the kernel may take long to die, and counts as under way until then.
+    /// Waits until the process is reaped. One in uninterruptible sleep may take long, and keeps its
+    /// slot until then.
     pub async fn gone(mut self) {
         if !self.group.over {
             let _ = self.ended.readable().await;
@@ -147,7 +149,7 @@ impl Script {
         }
     }
 
-    /// Reads without waiting: another process that has the pipe open may never close it.
+    /// Drains the pipe without blocking: another process may hold it open forever.
     fn read_what_is_left(&mut self) {
         let Some(output) = self.output.take() else { return };
         let mut chunk = [0; CHUNK_BYTES];
@@ -159,7 +161,7 @@ impl Script {
         }
     }
 
-    /// Call it after the process has ended and its group has been killed.
+    /// Call only after the process has exited and its group has been killed.
     fn reap(&mut self) -> ScriptEnd {
         self.group.over = true;
         match self.group.leader.wait() {
@@ -169,45 +171,47 @@ impl Script {
     }
 }
 
-/// In the child, between fork and exec: system calls only.
+/// Runs in the child between fork and exec, so it may only make system calls.
 fn become_user(runner: Pid, dear: bool, (uid, gid): (rustix::process::Uid, rustix::process::Gid)) -> io::Result<()> {
     rustix::process::setsid()?;
-    // Any process number switches it on. It lasts across exec.
+    // Any PID enables it. It persists across exec.
     rustix::process::set_child_subreaper(Some(runner))?;
     if dear {
-        // While it is still root's. Best effort: an ordinary process where memory is short.
+        // Reset the OOM score while still root. Best effort.
         let _ = open(OOM_SCORE, OFlags::WRONLY | OFlags::CLOEXEC, Mode::empty()).and_then(|file| rustix::io::write(file, b"0"));
     }
     set_thread_groups(&[])?;
     set_thread_res_gid(gid, gid, gid)?;
     set_thread_res_uid(uid, uid, uid)?;
-    // After the change of user, which forgets it.
+    // Must follow the change of user, which clears it.
     rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?;
     if rustix::process::getppid() != Some(runner) {
         return Err(ErrorKind::BrokenPipe.into());
     }
-    // Whatever this process was left by those before it.
-    // SAFETY: marks descriptors and does nothing else; those that std needs are marked already. An old kernel may refuse.
+    // Close inherited descriptors on exec.
+    // SAFETY: only sets close-on-exec, which std's own descriptors already have. Old kernels may
+    // reject the call.
     unsafe { libc::syscall(libc::SYS_close_range, 3_u32, u32::MAX, libc::CLOSE_RANGE_CLOEXEC) };
     Ok(())
 }
 
-/// Whether the kernel spares this process when memory is short, as the unit sets it for the guard. A script is not spared.
+/// Returns true if this process is protected from the OOM killer, as the unit sets up for the
+/// guard. Scripts must not inherit that.
 fn is_dear() -> bool {
     let text = OOM_SCORE.to_str().ok().and_then(|path| std::fs::read_to_string(path).ok());
     text.and_then(|text| text.trim().parse::<i32>().ok()).is_some_and(|score| score < 0)
 }
 
-/// Whether the error is for want of something that may be there again soon.
+/// Returns true if the error is a transient resource shortage.
 fn may_pass(error: &io::Error) -> bool {
     let lacks = [libc::EAGAIN, libc::EMFILE, libc::ENFILE, libc::ENOMEM, libc::ETXTBSY];
     error.raw_os_error().is_some_and(|code| lacks.contains(&code))
 }
 
-/// The end of a run for which `what` could not be had.
+/// Maps a failure to obtain `what` to the end of a run.
 fn without(what: &'static str) -> impl Fn(io::Error) -> ScriptEnd {
     move |error| {
-        let why = format!("cannot have {what} for a script: {error}");
+        let why = format!("cannot get {what} for a script: {error}");
         if may_pass(&error) { ScriptEnd::NotNow(why) } else { ScriptEnd::Unable(why) }
     }
 }
@@ -216,9 +220,9 @@ fn cannot_run(file: &Path, user: &Account, error: &io::Error) -> ScriptEnd {
     let file = file.display();
     match error.raw_os_error() {
         _ if may_pass(error) => ScriptEnd::NotNow(format!("cannot start {file}: {error}")),
-        Some(libc::ENOENT) => ScriptEnd::Unable(format!("{file} names an interpreter in its first line that is not there")),
+        Some(libc::ENOENT) => ScriptEnd::Unable(format!("the interpreter in the #! line of {file} does not exist")),
         Some(libc::EACCES) => ScriptEnd::Unable(format!(
-            "{file} cannot be run by {}: let that user read it and its interpreter, and enter their folders",
+            "{file} cannot be run by {}: give that user access to it, its interpreter and their directories",
             user.name
         )),
         Some(_) | None => ScriptEnd::Unable(format!("cannot start {file} as {}: {error}", user.name)),

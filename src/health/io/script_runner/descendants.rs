@@ -5,7 +5,7 @@
 use rustix::process::{Pid, Signal, kill_process};
 use std::{cell::RefCell, collections::HashSet, fs};
 
-/// Most passes over the process table. Each stops the processes that were started during the last.
+/// Maximum passes over the process table. Each stops the processes forked during the previous one.
 const MAX_PASSES: usize = 32;
 
 thread_local! {
@@ -21,7 +21,7 @@ pub(super) async fn kill_tree(script: Pid) {
     tokio::task::yield_now().await;
 }
 
-/// Kills the waiting scripts when dropped, so that no number outlives a cancelled [`kill_tree`].
+/// Kills the waiting scripts on drop, so that a cancelled [`kill_tree`] leaves no stale PID behind.
 struct Batch;
 
 impl Drop for Batch {
@@ -51,12 +51,12 @@ fn kill_trees(scripts: &[Pid]) {
     stopped.into_iter().for_each(|process| signal(process, Signal::KILL));
 }
 
-/// A process that has ended meanwhile needs no signal.
+/// Ignores errors: the process may have exited meanwhile.
 fn signal(process: Pid, signal: Signal) {
     let _ = kill_process(process, signal);
 }
 
-/// Every process with its parent. Not all kernels have the file `children`.
+/// Lists every process with its parent. Not all kernels have `/proc/PID/task/*/children`.
 fn processes() -> impl Iterator<Item = (Pid, Pid)> {
     let pid = |number: &str| Pid::from_raw(number.parse().ok()?);
     fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(move |entry| {

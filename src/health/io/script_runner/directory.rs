@@ -1,6 +1,7 @@
-//! Finds the file of a script, and checks that nobody but root can have written it.
+//! Finds a script's file and verifies that only root can have written it.
 //!
-//! Every directory on the path is checked too, so that nobody but root can exchange the file between the check and the exec.
+//! Every directory on the path is checked too, so that only root can swap the file between the
+//! check and the exec.
 
 use super::account::Account;
 use crate::model::ScriptName;
@@ -15,28 +16,28 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The directory that scripts are in.
+/// The directory of the scripts.
 #[derive(Clone, Debug)]
 pub struct ScriptDirectory {
-    /// The directory to begin with. It and all below it are checked.
+    /// The topmost directory that is checked.
     from: PathBuf,
-    /// The path from there.
+    /// The script directory, relative to `root`.
     way: PathBuf,
-    /// The owner that all of it must have.
+    /// The required owner of every path component.
     owner: Uid,
 }
 
 impl ScriptDirectory {
-    /// The directory with this absolute path. Everything on the path must be root's.
+    /// Takes an absolute path. Every component must belong to root.
     pub fn new(directory: &Path) -> Self {
         let way = directory.strip_prefix("/").unwrap_or(directory).to_owned();
         Self { from: "/".into(), way, owner: Uid::ROOT }
     }
 
-    /// The path of a script that `user` may safely run.
+    /// Returns the path of a script that `user` may safely run.
     ///
     /// # Errors
-    /// Why there is none, with the name of the file and what to do.
+    /// A message with the offending path and the remedy.
     pub fn find(&self, script: &ScriptName, user: &Account) -> Result<PathBuf, String> {
         let mut path = self.from.clone();
         let mut folder = self.look(CWD, &path, &path, FileType::Directory)?.0;
@@ -52,28 +53,29 @@ impl ScriptDirectory {
         Ok(path)
     }
 
-    /// Opens `name` in `folder` without following a link, and checks that only the owner can change it.
+    /// Opens `name` in `folder` without following symlinks, and checks that only the owner can
+    /// modify it.
     fn look(&self, folder: impl AsFd, name: &Path, path: &Path, wanted: FileType) -> Result<(OwnedFd, Stat), String> {
         let shown = path.display();
         let opened = openat(folder, name, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty());
         let seen = opened.and_then(|fd| fstat(&fd).map(|stat| (fd, stat)));
         let (fd, stat) = seen.map_err(|errno| match errno {
-            Errno::NOENT => format!("there is no {shown} on this node: put the script there"),
-            errno => format!("cannot look at {shown}: {}", std::io::Error::from(errno)),
+            Errno::NOENT => format!("{shown} does not exist on this node: put the script there"),
+            errno => format!("cannot access {shown}: {}", std::io::Error::from(errno)),
         })?;
         match FileType::from_raw_mode(stat.st_mode) {
             is if is == wanted => {}
-            FileType::Symlink => return Err(format!("{shown} is a symbolic link: put there what it points to")),
+            FileType::Symlink => return Err(format!("{shown} is a symbolic link: replace it with its target")),
             _ if wanted == FileType::Directory => {
-                return Err(format!("{shown} is no directory: see [scripts] directory in agent.toml"));
+                return Err(format!("{shown} is not a directory: see [scripts] directory in agent.toml"));
             }
-            _ => return Err(format!("{shown} is no regular file: put the script there")),
+            _ => return Err(format!("{shown} is not a regular file: put the script there")),
         }
         if stat.st_uid != self.owner.as_raw() {
             return Err(format!("{shown} belongs to user {}, who could change it: chown root it", stat.st_uid));
         }
         if stat.st_mode & 0o022 != 0 {
-            return Err(format!("{shown} can be written by others than root: chmod go-w it"));
+            return Err(format!("{shown} is writable by users other than root: chmod go-w it"));
         }
         Ok((fd, stat))
     }
@@ -85,7 +87,8 @@ impl fmt::Display for ScriptDirectory {
     }
 }
 
-/// Whether the mode lets `user` execute the file. The bits for group or others count, because the file's owner is root and the user is not.
+/// Returns true if `user` may execute the file. The owner bits do not apply, because the owner is
+/// root.
 fn may_execute(mode: u32, group: u32, user: &Account) -> bool {
     mode & if group == user.gid.as_raw() { 0o010 } else { 0o001 } != 0
 }
@@ -100,7 +103,7 @@ pub(super) mod tests {
         sync::atomic::{AtomicU32, Ordering},
     };
 
-    /// A directory of scripts that belongs to whoever runs the tests, below one that anybody may write in.
+    /// A script directory owned by the test user, below the world-writable temporary directory.
     pub(in super::super) struct Scratch {
         base: PathBuf,
     }
@@ -145,20 +148,20 @@ pub(super) mod tests {
         }
     }
 
-    /// Somebody who need not be in the machine's user database.
+    /// An account that need not exist in the user database.
     pub(in super::super) fn checker() -> Account {
         Account { name: "lvs-check".to_owned(), uid: Uid::from_raw(54_321), gid: Gid::from_raw(54_322) }
     }
 
     #[test]
-    fn a_script_that_only_its_owner_can_change_is_found() {
+    fn owner_only_script_is_found() {
         let scratch = Scratch::new();
         scratch.write("up", "");
         assert_eq!(scratch.find("up"), Ok(scratch.path("etc/checks/up")));
     }
 
     #[test]
-    fn what_is_missing_or_of_another_kind_is_said_with_its_path() {
+    fn missing_or_wrong_file_is_reported_with_its_path() {
         let scratch = Scratch::new();
         let said = |script: &str, what: &str| {
             let why = scratch.find(script).unwrap_err();
@@ -169,7 +172,7 @@ pub(super) mod tests {
         symlink("up", scratch.path("etc/checks/link")).unwrap();
         said("link", "is a symbolic link");
         fs::create_dir(scratch.path("etc/checks/folder")).unwrap();
-        said("folder", "is no regular file");
+        said("folder", "is not a regular file");
         for (mode, what) in [
             (0o775, "chmod go-w"),
             (0o757, "chmod go-w"),
@@ -184,27 +187,27 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_directory_above_that_others_can_write_in_spoils_all_of_it() {
+    fn writable_ancestor_is_refused() {
         let scratch = Scratch::new();
         scratch.write("up", "");
         for folder in ["", "etc", "etc/checks"] {
             for mode in [0o775, 0o757, 0o1777] {
                 scratch.mode(folder, mode);
                 let why = scratch.find("up").unwrap_err();
-                assert!(why.contains("can be written by others than root: chmod go-w"), "{folder} {mode:o}: {why}");
+                assert!(why.contains("is writable by users other than root: chmod go-w"), "{folder} {mode:o}: {why}");
             }
             scratch.mode(folder, 0o755);
         }
         fs::rename(scratch.path("etc"), scratch.path("etc2")).unwrap();
         symlink("etc2", scratch.path("etc")).unwrap();
         assert!(scratch.find("up").unwrap_err().contains("etc is a symbolic link"));
-        // The directory for temporary files is everybody's.
+        // The temporary directory is world-writable.
         let all = ScriptDirectory { owner: geteuid(), ..ScriptDirectory::new(&scratch.path("etc2/checks")) };
         assert!(all.find(&"up".parse().unwrap(), &checker()).is_err());
     }
 
     #[test]
-    fn what_belongs_to_somebody_else_is_not_run() {
+    fn foreign_owner_is_refused() {
         let scratch = Scratch::new();
         scratch.write("up", "");
         let directory = ScriptDirectory { owner: Uid::from_raw(geteuid().as_raw() + 1), ..scratch.directory() };
@@ -212,7 +215,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_script_of_the_users_group_is_executed_by_the_groups_bit() {
+    fn group_bit_applies_to_the_users_group() {
         let (user, group) = (checker(), checker().gid.as_raw());
         assert!(may_execute(0o750, group, &user) && !may_execute(0o745, group, &user));
         assert!(may_execute(0o705, group + 1, &user) && !may_execute(0o774, group + 1, &user));

@@ -1,7 +1,8 @@
-//! The script runner process: runs this node's check scripts as their user when the worker asks for it.
+//! The script runner process, which runs this node's scripts as an unprivileged user on the
+//! worker's request.
 //!
-//! It is a process of its own, because it alone needs the right to become another user and to kill that user's processes. It has one socket to the
-//! worker, no network and no keys.
+//! It is a separate process because only it needs the capabilities to switch users and to kill that
+//! user's processes. It has one socket to the worker, no network access and no keys.
 
 mod account;
 mod child;
@@ -34,43 +35,38 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// A report that is not read within this time is dropped: its worker is gone, or hangs.
+/// A report that is not read within this time is dropped, since the worker is gone or hangs.
 const REPORT_LIMIT: Duration = Duration::from_secs(5);
 
-/// Why scripts cannot be run.
 #[derive(Debug, thiserror::Error)]
 pub enum RunnerError {
-    /// Not started by a guard.
-    #[error("standard input is no socket: the script runner is started by `lvs-agent run`, not by hand")]
+    /// The process was not started by a guard.
+    #[error("standard input is not a socket: the script runner is started by `lvs-agent run`, not by hand")]
     NoGuard,
-    /// agent.toml has no `[scripts]`.
-    #[error("agent.toml has no [scripts]")]
+    #[error("agent.toml has no [scripts] section")]
     NotConfigured,
-    /// The user cannot be used.
     #[error(transparent)]
     Account(#[from] AccountError),
-    /// A capability is missing.
     #[error(
-        "{without}, for {capability} is missing: add it to the unit's CapabilityBoundingSet, or take [scripts] out of agent.toml"
+        "{without} because {capability} is missing: add it to the unit's CapabilityBoundingSet, or remove [scripts] from agent.toml"
     )]
     Missing {
-        /// The capability.
         capability: caps::Capability,
-        /// What does not work.
+        /// Describes what fails without the capability.
         without: &'static str,
     },
-    /// Rights that it does not need could not be given up.
     #[error(transparent)]
     Privilege(#[from] PrivilegeError),
-    /// The runtime, the socket or the signals failed.
+    /// Setting up the runtime, the socket or the signal handler failed.
     #[error("cannot set up the script runner")]
     Runtime(#[source] io::Error),
 }
 
-/// Runs scripts until the guard is gone. Call it from the main thread, before there is another thread: scripts are killed when that thread ends.
+/// Runs scripts until the guard exits. Call this on the main thread before starting any other:
+/// scripts are killed when the calling thread exits.
 ///
 /// # Errors
-/// Why it cannot. The guard has been told.
+/// Setup failed. The error has also been sent to the guard.
 pub fn run(config: Option<&ScriptsConfig>) -> Result<(), RunnerError> {
     let socket = rustix::io::fcntl_dupfd_cloexec(io::stdin(), 3).map_err(|errno| RunnerError::Runtime(errno.into()))?;
     if !is_packet_socket(&socket) {
@@ -83,22 +79,22 @@ pub fn run(config: Option<&ScriptsConfig>) -> Result<(), RunnerError> {
         let mut terminate = signal(SignalKind::terminate()).map_err(RunnerError::Runtime)?;
         let packets = Packets::new(socket).map_err(RunnerError::Runtime)?;
         let greeting: RunnerReady = prepared.as_ref().map(drop).map_err(|error| with_sources(error));
-        // It is the first packet, so there is room for it.
+        // The first packet never blocks.
         packets.send(&greeting, MAX_REPORT_BYTES).await.map_err(|error| RunnerError::Runtime(io::Error::other(error)))?;
         let (user, directory) = prepared?;
         tracing::info!(user = user.name, directory = %directory, "script runner started");
         let runner = Runner::new(packets, user, directory);
         tokio::select! {
             () = runner.serve() => {}
-            // The guard is gone.
+            // Sent when the guard exits.
             _ = terminate.recv() => {}
         }
         Ok(())
     })
-    // Dropping the runtime kills the scripts under way.
+    // Dropping the runtime kills the running scripts.
 }
 
-/// Looks the user up, then gives up all rights that the runner does not need.
+/// Looks up the user, then drops all privileges that the runner does not need.
 fn prepare(config: Option<&ScriptsConfig>) -> Result<(Account, ScriptDirectory), RunnerError> {
     let config = config.ok_or(RunnerError::NotConfigured)?;
     let user = Account::look_up(&config.user)?;
@@ -114,12 +110,12 @@ struct Runner {
     packets: Arc<Packets>,
     user: Arc<Account>,
     directory: Arc<ScriptDirectory>,
-    /// Each ends within its timeout, unless the kernel does not let it die.
+    /// Each task ends within its timeout, unless the script is stuck in the kernel.
     under_way: JoinSet<Owner>,
     slots: Slots,
-    /// The owners whose lack of slots has been logged since they last had no script running.
+    /// Owners whose slot exhaustion has been logged since they were last idle.
     full: BTreeSet<Owner>,
-    /// The worker that orders now, by its [`RunId::life`](crate::health::script::RunId::life), and what fires when another one does.
+    /// The ID of the current worker, and a token that is cancelled when another worker takes over.
     worker: (u64, CancellationToken),
 }
 
@@ -143,7 +139,7 @@ impl Runner {
             tokio::select! {
                 order = self.packets.receive::<ScriptRun>(MAX_RUN_BYTES) => match order {
                     Ok(Some(order)) => self.take(order),
-                    Err(error @ PacketError::Codec(_)) => tracing::warn!(error = %with_sources(&error), "request of the worker is not understood"),
+                    Err(error @ PacketError::Codec(_)) => tracing::warn!(error = %with_sources(&error), "invalid request from the worker"),
                     Ok(None) => return,
                     Err(error @ PacketError::Socket(_)) => return tracing::error!(error = %with_sources(&error), "cannot read from the worker"),
                 },
@@ -166,11 +162,11 @@ impl Runner {
             if self.full.insert(owner.clone()) {
                 tracing::warn!(
                     ?owner,
-                    "too many scripts are under way, others are left out: they hang, or their interval is too short"
+                    "too many scripts running, skipping further ones: they hang or their interval is too short"
                 );
             }
-            let ended = ScriptEnd::NotNow("too many scripts of the same service are under way on this node".to_owned());
-            // It is sent now or not at all: a worker that asks for so much and does not read is not waited for.
+            let ended = ScriptEnd::NotNow("too many scripts of this service are running on this node".to_owned());
+            // Never block here on a worker that floods requests without reading reports.
             let _ = packets.send(&ScriptReport { id, ended, line: String::new() }, MAX_REPORT_BYTES).now_or_never();
             return;
         }
@@ -191,15 +187,16 @@ impl Runner {
     }
 }
 
-/// Runs a script. `replaced` fires when another worker than the one that has ordered it gives orders.
+/// Runs one script. `replaced` is cancelled when a new worker sends its first request.
 async fn run_one(packets: &Packets, user: &Account, directory: &ScriptDirectory, order: ScriptRun, replaced: &CancellationToken) {
     let id = order.id;
-    // What a dead worker told of a VIP group must not end after what its successor tells of it: the last script counts.
+    // A dead worker's VIP notify script must not finish after its successor's, since the last one
+    // to run wins.
     let is_move = matches!(order.subject, ScriptSubject::Move(_));
     match start(user, directory, &order) {
         Err(ended) => tell(packets, ScriptReport { id, ended, line: String::new() }).await,
         Ok(mut script) => {
-            // Both arms are cancel-safe: the script keeps what was read of its output.
+            // Both arms are cancel-safe: `Script` keeps the output read so far.
             let (ended, line) = tokio::select! {
                 ended = script.end(order.timeout) => ended,
                 () = replaced.cancelled(), if is_move => script.end(Duration::ZERO).await,
@@ -213,7 +210,7 @@ async fn run_one(packets: &Packets, user: &Account, directory: &ScriptDirectory,
 
 fn start(user: &Account, directory: &ScriptDirectory, order: &ScriptRun) -> Result<Script, ScriptEnd> {
     if !order.is_proper() {
-        return Err(ScriptEnd::Unable("the request is none that a cluster file can lead to".to_owned()));
+        return Err(ScriptEnd::Unable("invalid script request".to_owned()));
     }
     let file = directory.find(&order.script, user).map_err(ScriptEnd::Unable)?;
     Script::start(&file, order, user)
@@ -222,12 +219,12 @@ fn start(user: &Account, directory: &ScriptDirectory, order: &ScriptRun) -> Resu
 async fn tell(packets: &Packets, report: ScriptReport) {
     match timeout(REPORT_LIMIT, packets.send(&report, MAX_REPORT_BYTES)).await {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::debug!(error = %with_sources(&error), "cannot report"),
-        Err(_elapsed) => tracing::debug!("nobody reads a report"),
+        Ok(Err(error)) => tracing::debug!(error = %with_sources(&error), "cannot send a report"),
+        Err(_elapsed) => tracing::debug!("timeout sending a report"),
     }
 }
 
-/// Serves requests without giving up rights first, for tests.
+/// Serves requests without dropping privileges, for tests.
 #[cfg(test)]
 async fn serve(socket: std::os::fd::OwnedFd, user: Account, directory: ScriptDirectory) {
     Runner::new(Packets::new(socket).expect("a socket"), user, directory).serve().await;

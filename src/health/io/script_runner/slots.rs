@@ -1,4 +1,4 @@
-//! Limits the scripts that run at a time, so that those of one service cannot crowd out another's. Pure.
+//! Limits concurrent scripts, so that one service's scripts cannot starve another's.
 
 use crate::{
     health::script::ScriptSubject,
@@ -6,15 +6,15 @@ use crate::{
 };
 use std::collections::BTreeMap;
 
-/// Most scripts of one owner.
 pub(super) const MAX_OF_OWNER: usize = 64;
 /// Beyond this many scripts on the node, an owner gets only its reserve.
 const SHARED: usize = 256;
 const RESERVED: usize = 8;
-/// Most scripts of all services together, so that a cluster file cannot fill a node with processes.
+/// Maximum scripts of all services together, so that a cluster file cannot flood a node with
+/// processes.
 const MAX_OF_SERVICES: usize = 2048;
 
-/// The unit that has slots of its own.
+/// The unit to which slots are charged.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Owner {
     Service(ServiceName),

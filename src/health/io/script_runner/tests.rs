@@ -1,4 +1,5 @@
-//! Scripts of all kinds, run as a user that may nothing. Only root can become another user, so as another these tests are left out, and say so.
+//! Runs real scripts as an unprivileged user. Switching users needs root, so these tests print a
+//! notice and skip otherwise.
 
 use super::{
     directory::tests::{Scratch, checker},
@@ -22,7 +23,7 @@ struct Bench {
     orders: u64,
 }
 
-/// A runner with these scripts; `None` where this is not root.
+/// Starts a runner with these scripts. Returns `None` unless running as root.
 fn bench(scripts: &[(&str, &str)]) -> Option<Bench> {
     if !rustix::process::geteuid().is_root() {
         eprintln!("SKIPPED: not root, so no script can be run as another user");
@@ -70,7 +71,7 @@ impl Bench {
         (report.ended, report.line)
     }
 
-    /// A folder that the scripts may write in, for what does not fit in a line.
+    /// A directory that scripts may write to, for output longer than one line.
     fn open_folder(&self) -> String {
         let folder = self.scratch.path("out");
         fs::create_dir(&folder).unwrap();
@@ -79,7 +80,7 @@ impl Bench {
     }
 }
 
-/// Whether a process that is not a zombie has this number.
+/// Returns true if this PID exists and is not a zombie.
 fn lives(pid: &str) -> bool {
     let stat = fs::read_to_string(format!("/proc/{}/stat", pid.trim())).unwrap_or_default();
     stat.rsplit_once(") ").is_some_and(|(_, rest)| !rest.starts_with('Z'))
@@ -88,13 +89,13 @@ fn lives(pid: &str) -> bool {
 async fn until(what: &str, holds: impl Fn() -> bool) {
     let begun = Instant::now();
     while !holds() {
-        assert!(begun.elapsed() < Duration::from_secs(20), "{what} did not come true");
+        assert!(begun.elapsed() < Duration::from_secs(20), "timeout waiting for {what}");
         sleep(Duration::from_millis(10)).await;
     }
 }
 
 #[tokio::test]
-async fn a_script_that_exits_tells_its_code_and_its_first_line() {
+async fn exit_code_and_first_line_are_reported() {
     let Some(mut bench) = bench(&[
         ("good", "echo fine"),
         ("bad", "echo >&2; echo \"no $1 here\" >&2; echo more; exit 3"),
@@ -108,11 +109,11 @@ async fn a_script_that_exits_tells_its_code_and_its_first_line() {
 }
 
 #[tokio::test]
-async fn a_script_has_its_users_rights_a_clean_environment_and_no_open_files() {
+async fn script_gets_no_privileges_environment_or_descriptors() {
     let text = "exec >$1/said; env; pwd; umask; echo groups=$(id -G); grep -E '^(Uid|Gid|Groups|CapEff|CapPrm|CapAmb):' /proc/self/status; \
                 echo session=$(($(cut -d' ' -f6 /proc/$$/stat) - $$)); ls -l /proc/$$/fd; ulimit -c";
     let Some(mut bench) = bench(&[("look", text)]) else { return };
-    // What the runner's parent left open is nothing for scripts.
+    // Descriptors that the runner inherited must not reach scripts.
     let (leak, _other) = rustix::net::socketpair(
         rustix::net::AddressFamily::UNIX,
         rustix::net::SocketType::STREAM,
@@ -134,7 +135,7 @@ async fn a_script_has_its_users_rights_a_clean_environment_and_no_open_files() {
     ] {
         assert_eq!(environment.get(name), Some(&value), "{said}");
     }
-    // What a shell sets by itself, and nothing of ours.
+    // Only the variables that a shell sets itself.
     let ours = ["LVS_ADDRESS", "LVS_PORT", "LVS_SERVICE", "LVS_SERVER", "PATH", "groups", "session"];
     let others: Vec<_> = environment.keys().filter(|name| !ours.contains(name)).collect();
     assert!(others.iter().all(|name| ["PWD", "OLDPWD", "SHLVL", "_"].contains(name)), "{others:?}");
@@ -153,7 +154,7 @@ async fn a_script_has_its_users_rights_a_clean_environment_and_no_open_files() {
 }
 
 #[tokio::test]
-async fn a_script_that_hangs_is_killed_with_all_its_children() {
+async fn hung_script_is_killed_with_its_children() {
     let Some(mut bench) =
         bench(&[("hang", "sleep 1000 & echo $! >$1/child; echo $$ >$1/self; echo hanging; trap '' TERM; sleep 1000")])
     else {
@@ -166,21 +167,21 @@ async fn a_script_that_hangs_is_killed_with_all_its_children() {
     assert!(begun.elapsed() >= Duration::from_millis(500));
     for who in ["child", "self"] {
         let pid = fs::read_to_string(Path::new(&folder).join(who)).unwrap();
-        until("its death", || !lives(&pid)).await;
+        until("the process to exit", || !lives(&pid)).await;
     }
 }
 
 #[tokio::test]
-async fn what_a_script_leaves_behind_is_killed_and_does_not_delay_its_report() {
+async fn leftover_children_are_killed_without_delay() {
     let Some(mut bench) = bench(&[("leave", "sleep 1000 & echo $!; exit 0")]) else { return };
     let (ended, child) = bench.run("leave", &[]).await;
     assert_eq!(ended, ScriptEnd::Exited(0));
     assert!(child.parse::<u32>().is_ok(), "{child}");
-    until("its death", || !lives(&child)).await;
+    until("the process to exit", || !lives(&child)).await;
 }
 
 #[tokio::test]
-async fn a_flood_of_output_is_read_and_thrown_away() {
+async fn excess_output_is_discarded() {
     let Some(mut bench) = bench(&[("much", "echo first; head -c 5000000 /dev/zero; exit 1"), ("endless", "exec yes")]) else {
         return;
     };
@@ -189,13 +190,13 @@ async fn a_flood_of_output_is_read_and_thrown_away() {
 }
 
 #[tokio::test]
-async fn a_script_that_cannot_be_run_is_unable_and_why_is_said() {
+async fn unrunnable_script_reports_why() {
     let Some(mut bench) = bench(&[("interpreter", "")]) else { return };
     bench.scratch.write("interpreter", "#!/no/such/program\n");
     for (script, args, said) in [
         ("missing", &[][..], "put the script there"),
-        ("interpreter", &[], "names an interpreter in its first line that is not there"),
-        ("interpreter", &["a\nb"], "is none that a cluster file can lead to"),
+        ("interpreter", &[], "the interpreter in the #! line of"),
+        ("interpreter", &["a\nb"], "invalid script request"),
     ] {
         match bench.run(script, args).await {
             (ScriptEnd::Unable(why), line) => assert!(why.contains(said) && line.is_empty(), "{why}"),
@@ -205,7 +206,7 @@ async fn a_script_that_cannot_be_run_is_unable_and_why_is_said() {
 }
 
 #[tokio::test]
-async fn a_timeout_kills_daemons_and_other_groups() {
+async fn timeout_kills_daemons_and_other_groups() {
     let stay = "sh -c 'echo $$ >$0/$$; exec sleep 1000' $1";
     let Some(mut bench) = bench(&[("escape", &format!("(setsid {stay} &); setsid {stay} & timeout 1000 {stay}"))]) else {
         return;
@@ -215,11 +216,11 @@ async fn a_timeout_kills_daemons_and_other_groups() {
     let pids: Vec<String> =
         fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
     assert_eq!(pids.len(), 3);
-    until("their deaths", || !pids.iter().any(|pid| lives(pid))).await;
+    until("the processes to exit", || !pids.iter().any(|pid| lives(pid))).await;
 }
 
 #[tokio::test]
-async fn no_more_scripts_than_allowed_are_under_way_and_all_die_with_the_runner() {
+async fn slots_are_limited_and_scripts_die_with_the_runner() {
     let Some(mut bench) = bench(&[("wait", "echo $$ >$1/$$; exec sleep 1000"), ("good", "exit 0")]) else { return };
     let folder = bench.open_folder();
     for _ in 0..slots::MAX_OF_OWNER {
@@ -227,20 +228,20 @@ async fn no_more_scripts_than_allowed_are_under_way_and_all_die_with_the_runner(
     }
     let pids =
         || fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect::<Vec<_>>();
-    until("that all run", || pids().len() == slots::MAX_OF_OWNER).await;
+    until("all scripts to start", || pids().len() == slots::MAX_OF_OWNER).await;
     let (ended, _) = bench.run("good", &[]).await;
-    assert_eq!(ended, ScriptEnd::NotNow("too many scripts of the same service are under way on this node".to_owned()));
+    assert_eq!(ended, ScriptEnd::NotNow("too many scripts of this service are running on this node".to_owned()));
     let (address, service, server) = ("10.0.0.21:80".parse().unwrap(), "web".parse().unwrap(), "r1".parse().unwrap());
     bench.order_for(ScriptSubject::Server { address, service, server }, "good", &[], Duration::from_secs(20)).await;
     assert_eq!(bench.report().await.ended, ScriptEnd::Exited(0), "another service's script runs");
     let pids = pids();
     assert!(pids.iter().all(|pid| lives(pid)));
     bench.runner.abort();
-    until("their deaths", || !pids.iter().any(|pid| lives(pid))).await;
+    until("the processes to exit", || !pids.iter().any(|pid| lives(pid))).await;
 }
 
 #[tokio::test]
-async fn what_a_worker_told_of_a_vip_group_ends_with_the_first_order_of_the_next_worker() {
+async fn new_worker_kills_old_vip_notify_scripts() {
     let Some(mut bench) = bench(&[("wait", "echo $$ >$1/$2; exec sleep 1000"), ("good", "exit 0")]) else { return };
     let (folder, long) = (bench.open_folder(), Duration::from_secs(600));
     let (subject, state) = (MoveSubject::Vip("web".parse().unwrap()), MoveState::Master);
@@ -248,7 +249,7 @@ async fn what_a_worker_told_of_a_vip_group_ends_with_the_first_order_of_the_next
     let told = bench.order_for(subject, "wait", &[&folder, "move"], long).await;
     bench.order("wait", &[&folder, "check"], long).await;
     let is_running = |who: &str| lives(&fs::read_to_string(Path::new(&folder).join(who)).unwrap_or_default());
-    until("that both run", || is_running("move") && is_running("check")).await;
+    until("both scripts to start", || is_running("move") && is_running("check")).await;
     bench.order("good", &[], long).await;
     assert_eq!(bench.report().await.ended, ScriptEnd::Exited(0));
     assert!(is_running("move"), "the same worker");
@@ -256,6 +257,6 @@ async fn what_a_worker_told_of_a_vip_group_ends_with_the_first_order_of_the_next
     bench.order("good", &[], long).await;
     let reports = [bench.report().await, bench.report().await];
     assert!(reports.iter().any(|report| report.id == told && report.ended == ScriptEnd::TimedOut), "{reports:?}");
-    until("its death", || !is_running("move")).await;
+    until("the process to exit", || !is_running("move")).await;
     assert!(is_running("check"));
 }

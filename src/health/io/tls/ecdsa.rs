@@ -111,7 +111,7 @@ impl ActiveKeyExchange for P521Exchange {
 pub(super) struct P521Key(p521::ecdsa::SigningKey);
 
 impl P521Key {
-    /// `None`: it is a key of another kind.
+    /// Returns `None` for any other kind of key.
     pub(super) fn read(key: &PrivateKeyDer<'_>) -> Option<Self> {
         let der = key.secret_der();
         SecretKey::from_pkcs8_der(der).ok().or_else(|| SecretKey::from_sec1_der(der).ok()).map(|key| Self(key.into()))

@@ -12,14 +12,15 @@ use x509_parser::{
     x509::X509Version,
 };
 
-/// Most certificates that are read of the chain that a server presents.
+/// Maximum intermediate certificates read from a server's chain.
 const MAX_INTERMEDIATES: usize = 6;
 
 pub(super) fn parse<'a>(der: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, Error> {
     parse_x509_certificate(der).map(|(_, certificate)| certificate).map_err(|_| CertificateError::BadEncoding.into())
 }
 
-/// Whether its chain is verified here. X.509 v1 has no alternative names.
+/// Returns true if the chain must be verified here instead of by webpki. X.509 v1 has no
+/// alternative names.
 pub(super) fn is_legacy(certificate: &X509Certificate<'_>) -> bool {
     !has_alternative_names(certificate) || certificate.is_ca()
 }
@@ -89,7 +90,7 @@ pub(super) fn verify_chain(
     }
 }
 
-/// Whether it is a CA that may have so many intermediate certificates below it.
+/// Returns true for a CA that may have this many intermediate certificates below it.
 fn may_issue(certificate: &X509Certificate<'_>, below: u32) -> bool {
     let constraints = certificate.basic_constraints().ok().flatten();
     let is_ca =
@@ -97,7 +98,7 @@ fn may_issue(certificate: &X509Certificate<'_>, below: u32) -> bool {
     is_ca && certificate.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()))
 }
 
-/// Refuses other purposes than a server's, and constraints that are not evaluated here.
+/// Rejects certificates that are not for servers, or have constraints that are not evaluated here.
 fn verify_extensions(certificate: &X509Certificate<'_>) -> Result<(), Error> {
     certificate.extensions().iter().try_for_each(|extension| match extension.parsed_extension() {
         ParsedExtension::ExtendedKeyUsage(usage) if !usage.server_auth && !usage.any => {

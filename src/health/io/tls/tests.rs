@@ -1,4 +1,4 @@
-//! Whole probes by HTTPS, of servers whose certificates a CA of their own has signed.
+//! End-to-end HTTPS probes against servers with a private CA.
 
 use crate::{
     health::{
@@ -26,7 +26,7 @@ use tokio_rustls::TlsAcceptor;
 
 const NAME: &str = "www.example.org";
 
-/// A CA, and a directory for its files, which is removed at the end.
+/// A CA and a directory for its files, which is removed on drop.
 struct Pki {
     issuer: Issuer<'static, KeyPair>,
     certificate: Certificate,
@@ -47,7 +47,7 @@ impl Pki {
         pki
     }
 
-    /// Writes a file, and gives its path.
+    /// Writes a file and returns its path.
     fn write(&self, name: &str, text: &str) -> String {
         std::fs::write(self.directory.join(name), text).unwrap();
         self.path(name)
@@ -57,20 +57,21 @@ impl Pki {
         self.directory.join(name).display().to_string()
     }
 
-    /// A certificate that ends in so many hours.
+    /// Issues a certificate that expires in `hours`.
     fn signed(&self, hours: i64) -> (Certificate, KeyPair) {
         let (key, mut params) = (KeyPair::generate().unwrap(), CertificateParams::new([NAME.to_owned()]).unwrap());
         params.not_after = OffsetDateTime::now_utc() + time::Duration::hours(hours);
         (params.signed_by(&key, &self.issuer).unwrap(), key)
     }
 
-    /// What an observer proves itself with.
+    /// Issues a client certificate.
     fn client(&self) -> ClientCertificate {
         let (certificate, key) = self.signed(1);
         ClientCertificate { certificate: self.write("client", &certificate.pem()), key: self.write("key", &key.serialize_pem()) }
     }
 
-    /// A server for one request, whose certificate ends in so many hours. It may want a certificate of this CA from its clients.
+    /// Serves one request with a certificate that expires in `hours`, optionally requiring a client
+    /// certificate from this CA.
     async fn serve(&self, hours: i64, wants_certificates: bool) -> SocketAddr {
         let provider = Arc::new(ring::default_provider());
         let builder = ServerConfig::builder_with_provider(Arc::clone(&provider)).with_safe_default_protocol_versions().unwrap();
@@ -90,7 +91,7 @@ impl Pki {
         let address = listener.local_addr().unwrap();
         tokio::spawn(async move {
             let (stream, _) = listener.accept().await.unwrap();
-            // A client that is not satisfied, or does not satisfy, is gone.
+            // The handshake fails if either side rejects the other.
             let Ok(mut stream) = acceptor.accept(stream).await else { return };
             let mut request = Vec::new();
             while !request.ends_with(b"\r\n\r\n") {
@@ -99,7 +100,7 @@ impl Pki {
             }
             let _ = stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n").await;
             let _ = stream.flush().await;
-            // Until the client goes.
+            // Wait for the client to disconnect.
             let _ = stream.read_u8().await;
         });
         address
@@ -119,13 +120,13 @@ async fn result(address: SocketAddr, tls: TlsCheck, timeout_ms: u64) -> (Grade, 
 }
 
 #[tokio::test]
-async fn a_certificate_is_of_the_ca_and_good_today() {
+async fn certificate_must_be_trusted_and_current() {
     let (ours, theirs) = (Pki::new(), Pki::new());
     let of = |pki: &Pki| TlsCheck { server_name: Some(NAME.to_owned()), ca: Some(pki.path("ca")), ..TlsCheck::default() };
     for (hours, tls, expected) in [
         (1000, of(&ours), (Passed, "200")),
         (1000, of(&theirs), (Failed, "TLS: invalid peer certificate: UnknownIssuer")),
-        // Without the time of the probe: a reason that changes is told to all nodes.
+        // No timestamp: a reason that changes is gossiped to all nodes.
         (-1, of(&ours), (Failed, "TLS: invalid peer certificate: Expired")),
         (-1, TlsCheck::default(), (Passed, "200")),
     ] {
@@ -135,12 +136,12 @@ async fn a_certificate_is_of_the_ca_and_good_today() {
 }
 
 #[tokio::test]
-async fn a_certificate_that_ends_soon_is_told_and_the_server_stays_up() {
+async fn expiring_certificate_warns_but_passes() {
     let pki = Pki::new();
     for (hours, expiry_hours, expected) in [
-        (300, 336, "200; its certificate ends in 12 days"),
+        (300, 336, "200; certificate expires in 12 days"),
         (300, 24, "200"),
-        (-1, 24, "200; its certificate has expired or is not valid yet"),
+        (-1, 24, "200; certificate has expired or is not valid yet"),
     ] {
         let tls = TlsCheck { expiry: Some(Duration::from_secs(expiry_hours * 3600)), ..TlsCheck::default() };
         let address = pki.serve(hours, false).await;
@@ -149,7 +150,7 @@ async fn a_certificate_that_ends_soon_is_told_and_the_server_stays_up() {
 }
 
 #[tokio::test]
-async fn an_observer_proves_itself_where_the_server_wants_it() {
+async fn client_certificate_is_sent_on_request() {
     let (ours, theirs) = (Pki::new(), Pki::new());
     let broken = ClientCertificate { key: ours.write("broken", "no key\n"), ..ours.client() };
     for (client, expected) in
@@ -162,7 +163,7 @@ async fn an_observer_proves_itself_where_the_server_wants_it() {
 }
 
 #[tokio::test]
-async fn a_tcp_check_notices_a_refusal_after_the_handshake() {
+async fn tcp_check_detects_rejection_after_handshake() {
     let pki = Pki::new();
     for (client, expected) in [(Some(pki.client()), Passed), (None, Failed)] {
         let tls = Some(TlsCheck { client, ..TlsCheck::default() });
@@ -172,7 +173,7 @@ async fn a_tcp_check_notices_a_refusal_after_the_handshake() {
 }
 
 #[tokio::test]
-async fn what_is_no_tls_fails_and_silence_ends_at_the_timeout() {
+async fn non_tls_fails_and_silence_times_out() {
     for (said, stays, timeout_ms, expected) in [
         ("220 mail.example.org\r\n", true, 10_000, "TLS: received corrupt message of type InvalidContentType"),
         ("", false, 10_000, "TLS: tls handshake eof"),
@@ -182,7 +183,7 @@ async fn what_is_no_tls_fails_and_silence_ends_at_the_timeout() {
         let address = listener.local_addr().unwrap();
         tokio::spawn(async move {
             let (mut stream, _) = listener.accept().await.unwrap();
-            // A connection that is closed with something unread in it is reset.
+            // Closing with unread data would reset the connection.
             let _ = stream.read(&mut [0; 4096]).await;
             let _ = stream.write_all(said.as_bytes()).await;
             while stays && stream.read(&mut [0; 4096]).await.is_ok_and(|count| count > 0) {}

@@ -39,7 +39,7 @@ pub(super) struct Verifier(pub(super) Option<Trust>);
 /// The requirements of a check with `ca`.
 #[derive(Debug)]
 pub(super) struct Trust {
-    /// The certificates of the file `ca`. A server may present one of them as its own.
+    /// The certificates in the `ca` file. A server may present one of them directly.
     known: Vec<CertificateDer<'static>>,
     roots: RootCertStore,
     /// The certificate must have one of these names, unless there are none.
