@@ -1,7 +1,5 @@
-//! What `lvs-fuzz` (cluster-tests) throws bytes at: every parser that faces the network or the disk. Not part of the agent.
-//!
-//! Here, and not in `cluster-tests`, because most parsers are their room's own business. No feature hides it: nothing in the program uses it, so that
-//! none of it is linked in, and a feature would have the whole crate built twice.
+//! Fuzz targets for `lvs-fuzz`: every parser that reads from the network or the disk. They are not
+//! part of the agent.
 
 mod gossip_task;
 mod guard;
@@ -17,12 +15,11 @@ mod vrrp;
 use crate::link::codec;
 use serde::{Serialize, de::DeserializeOwned};
 
-/// What a parser made of some bytes. It panics where it breaks a promise.
+/// A parser's result. A violated invariant panics instead.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Outcome {
-    /// They are a value.
     Taken,
-    /// They are none; why, in one line.
+    /// With a one-line reason.
     Refused(String),
 }
 
@@ -35,31 +32,29 @@ impl<T, E: std::error::Error + 'static> From<Result<T, E>> for Outcome {
     }
 }
 
-/// Hands bytes to a parser.
 pub type Parse = dyn Fn(&[u8]) -> Outcome;
 
-/// One parser.
+/// One parser to fuzz.
 pub struct Target {
-    /// How it is called for: `room-what`.
+    /// The name on the command line, as `area-format`.
     pub name: &'static str,
-    /// Bytes that it takes, made by the code that writes them.
+    /// Valid inputs, produced by the matching encoder.
     pub seeds: Vec<Vec<u8>>,
-    /// Hands it bytes.
     pub parse: Box<Parse>,
-    /// Longest input that ever reaches it.
+    /// The longest input that can reach the parser in production.
     pub max_bytes: usize,
-    /// How much memory it may take at a time: so many bytes for each byte of input, and so many besides.
+    /// The peak memory allowed: bytes per input byte, plus a constant.
     pub memory: (usize, usize),
 }
 
 impl Target {
     fn new(name: &'static str, seeds: Vec<Vec<u8>>, max_bytes: usize, parse: impl Fn(&[u8]) -> Outcome + 'static) -> Self {
-        // What the codec allows a value's lengths to ask for: 16 times a short message's limit (`link::codec`), twice, for it is read and written again.
+        // The codec lets length fields claim 16 times a short message's limit. Double that, since
+        // the value is decoded twice.
         Self { name, seeds, parse: Box::new(parse), max_bytes, memory: (200, 4 << 20) }
     }
 }
 
-/// All of them.
 pub fn targets() -> Vec<Target> {
     [
         link::targets(),
@@ -77,20 +72,20 @@ pub fn targets() -> Vec<Target> {
     .collect()
 }
 
-/// A value in the project's codec: what was read can be written, and reads the same again.
+/// Decodes a value with the project's codec, and checks that it round-trips.
 fn coded<T: Serialize + DeserializeOwned>(bytes: &[u8], limit: usize) -> Outcome {
     let value = match codec::decode::<T>(bytes, limit) {
         Ok(value) => value,
         Err(error) => return Err::<(), _>(error).into(),
     };
-    let written = codec::encode(&value, usize::MAX).expect("what was read can be written");
-    let again = codec::decode::<T>(&written, usize::MAX).expect("what was written can be read");
-    assert_eq!(codec::encode(&again, usize::MAX).expect("it was written before"), written, "it reads as another value");
+    let written = codec::encode(&value, usize::MAX).expect("a decoded value can be encoded");
+    let again = codec::decode::<T>(&written, usize::MAX).expect("an encoded value can be decoded");
+    assert_eq!(codec::encode(&again, usize::MAX).expect("it was encoded before"), written, "the round trip changed the value");
     Outcome::Taken
 }
 
 fn encoded(value: &impl Serialize) -> Vec<u8> {
-    codec::encode(value, usize::MAX).expect("samples can be written")
+    codec::encode(value, usize::MAX).expect("samples can be encoded")
 }
 
 fn refused(why: &str) -> Outcome {
@@ -102,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_seed_is_taken_so_that_mutations_of_it_reach_deep() {
+    fn every_seed_is_accepted() {
         for target in targets() {
             assert!(!target.seeds.is_empty(), "{} has no seeds", target.name);
             for (at, seed) in target.seeds.iter().enumerate() {

@@ -1,5 +1,5 @@
-//! Runs the recorded commands of every release against a mock agent that replays the recorded
-//! responses. Each has to end with the same exit code, and print at least the same JSON.
+//! Replays the recorded commands of every release against a mock agent. Each must exit with the
+//! same code and print at least the same JSON.
 
 #[path = "../src/releases/fixtures.rs"]
 #[expect(dead_code, reason = "the library's tests use the rest")]
@@ -18,8 +18,8 @@ use std::{
     thread,
 };
 
-/// Answers with the responses that a command got, in order, and repeats the last one to a route.
-/// A request that the released command did not make gets a response of another command.
+/// Replays a command's recorded responses in order, repeating the last one for each route. A
+/// request that the released command did not make gets another command's response.
 struct MockAgent<'a> {
     own: Vec<Exchange>,
     others: &'a [Recording],
@@ -74,7 +74,7 @@ fn replay(dir: &Path, args: &[&str], mut agent: MockAgent<'_>) -> io::Result<Out
     fs::remove_file(&socket).and(output)
 }
 
-/// Sentences may be reworded. Everything else is the same for the same responses.
+/// Sentences may be reworded. All other values must be identical.
 fn is_same_value(recorded: &Value, today: &Value) -> bool {
     recorded == today || (today.is_string() && recorded.as_str().is_some_and(|text| text.contains(' ')))
 }

@@ -1,11 +1,12 @@
-//! The fallback under a search by chance: with every rule on nothing is violated, with any one off something is.
+//! Random search over fallback mode. With all rules on there is no violation; with any one off
+//! there is.
 
 use cluster_tests::sim::{
     fallback::World,
     fallback_rules::{Rules, Violation},
 };
 
-/// Without optimisation, so many are quick.
+/// Few enough to be quick.
 const SEEDS: u64 = 300;
 const CHANGES: u64 = 12;
 
@@ -28,7 +29,7 @@ fn one_director_a_network_serves_and_two_never_for_long() {
         }
         taken += world.taken;
     }
-    println!("the vip was taken by fallback {taken} times");
+    println!("{taken} takeovers in fallback mode");
     assert!(taken > 0);
 }
 

@@ -1,4 +1,5 @@
-//! What a renewal costs in `Leases` alone, without kernel and network: allocations, and with `--release` time. One director holds all groups, two others vote.
+//! Measures the cost of a renewal in `Leases` alone: allocations, and time with `--release`. One
+//! director holds all groups and two others vote.
 
 use lvs_agent::{
     clock::BootInstant,
@@ -19,27 +20,27 @@ use std::{
     time::Duration,
 };
 
-/// Counts what is asked of the system's allocator.
+/// Counts allocations.
 struct Counting;
 
 static ALLOCATIONS: AtomicU64 = AtomicU64::new(0);
 
-// SAFETY: everything is passed on.
+// SAFETY: every call is forwarded to the system allocator.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         ALLOCATIONS.fetch_add(1, Ordering::Relaxed);
-        // SAFETY: as the caller's.
+        // SAFETY: the caller upholds the `GlobalAlloc` contract.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
-        // SAFETY: as the caller's.
+        // SAFETY: as above.
         unsafe { System.dealloc(pointer, layout) }
     }
 
     unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, size: usize) -> *mut u8 {
         ALLOCATIONS.fetch_add(1, Ordering::Relaxed);
-        // SAFETY: as the caller's.
+        // SAFETY: as above.
         unsafe { System.realloc(pointer, layout, size) }
     }
 }
@@ -56,7 +57,7 @@ struct Guards {
     leases: BTreeMap<NodeId, Leases>,
     acts: VecDeque<Effect>,
     installs: u64,
-    /// In the steps of [`Leases`] that announce nothing.
+    /// Counted only in steps that announce nothing.
     allocations: u64,
 }
 
@@ -81,21 +82,22 @@ impl Guards {
         guards
     }
 
-    /// Time goes on to the next renewal.
+    /// Advances time to the next renewal.
     fn renew(&mut self) {
         self.now += RENEWAL;
         self.event(HOLDER, LeaseEvent::Tick);
     }
 
-    /// What follows from it at once. Messages for the same guard that follow each other come in one datagram.
+    /// Handles an event and all its immediate consequences. Messages to the same guard share a
+    /// datagram.
     fn event(&mut self, node: NodeId, event: LeaseEvent) {
         let mut events: VecDeque<(NodeId, LeaseEvent)> = [(node, event)].into();
         while let Some((node, event)) = events.pop_front() {
             let at = Moment { now: BootInstant::from_boot(self.now), unix: self.now };
-            let leases = self.leases.get_mut(&node).expect("it is one of three");
+            let leases = self.leases.get_mut(&node).expect("known node");
             let before = ALLOCATIONS.load(Ordering::Relaxed);
             leases.step(event, at, &mut self.acts);
-            // Now and then a group is announced, too.
+            // Periodic announcements may allocate.
             if !self.acts.iter().any(|act| matches!(act, Effect::Announce { .. })) {
                 self.allocations += ALLOCATIONS.load(Ordering::Relaxed) - before;
             }
@@ -105,7 +107,7 @@ impl Guards {
                     Effect::Send { to, message } => match sent.iter_mut().find(|(receiver, _)| address(*receiver) == to) {
                         Some((_, messages)) => messages.push(message),
                         None => sent.push((
-                            NODES.into_iter().find(|node| address(*node) == to).expect("it is one of three"),
+                            NODES.into_iter().find(|node| address(*node) == to).expect("known node"),
                             vec![message],
                         )),
                     },
@@ -131,8 +133,8 @@ fn address(node: NodeId) -> SocketAddr {
 }
 
 fn order(group: usize) -> GroupOrder {
-    let addresses = (1..=4).map(|n| format!("10.1.{group}.{n}").parse().expect("it is an address")).collect();
-    let name = format!("g{group}").parse().expect("it is a name");
+    let addresses = (1..=4).map(|n| format!("10.1.{group}.{n}").parse().expect("valid address")).collect();
+    let name = format!("g{group}").parse().expect("valid name");
     let group = VipGroup {
         name,
         addresses,
@@ -147,10 +149,10 @@ fn order(group: usize) -> GroupOrder {
 }
 
 #[test]
-fn a_renewal_allocates_little_however_many_groups_there_are() {
+fn renewal_does_not_allocate() {
     for groups in [1_u32, 20, 200] {
         let mut guards = Guards::with_groups(groups as usize);
-        assert_eq!(guards.installs, u64::from(groups), "all are held, and none is put on again");
+        assert_eq!(guards.installs, u64::from(groups), "every group is installed exactly once");
         let (before, begun) = (guards.allocations, rustix::time::clock_gettime(rustix::time::ClockId::Monotonic));
         const RENEWALS: u32 = 40;
         for _ in 0..RENEWALS {

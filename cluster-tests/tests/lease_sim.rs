@@ -1,6 +1,7 @@
-//! Random search: with every rule on, no seed has two holders, and every seed has one again after its faults are healed.
+//! Random search over the lease protocol. With all rules on, no seed has two holders, and every
+//! seed has one after healing.
 //!
-//! `LVS_SIM_SEEDS=N` runs N seeds, from `LVS_SIM_FIRST` on; `LVS_SIM_SEED=S` runs that one.
+//! `LVS_SIM_SEEDS=N` runs N seeds starting at `LVS_SIM_FIRST`. `LVS_SIM_SEED=S` runs a single seed.
 
 use cluster_tests::sim::{
     Options, TTL,
@@ -23,8 +24,8 @@ fn never_two_holders_and_always_one_again() {
     let mut all: Vec<Findings> = Vec::new();
     let mut failures = Vec::new();
     for seed in first..first + seeds {
-        // Every other seed keeps its membership, and every other of those has a kernel that refuses nothing.
-        // Every fifth has no lying voter, and so may shrink to two voters.
+        // Half of the seeds keep their membership, and half have no kernel failures. Every fifth
+        // has no lying voter, and so may shrink to two voters.
         let options =
             Options { changes: seed % 2 == 0, kernel_failures: seed % 4 > 1, lying_voter: seed % 5 != 0, ..Options::default() };
         match run_seed(seed, options) {
@@ -34,15 +35,15 @@ fn never_two_holders_and_always_one_again() {
     }
     let total = |of: fn(&Findings) -> u64| all.iter().map(of).sum::<u64>();
     println!(
-        "{} steps, {} addresses put on in chaos, {} log entries, {} revisions of the rules",
+        "{} steps, {} installs under faults, {} log entries, {} configuration revisions",
         total(|f| f.steps),
         total(|f| f.installs),
         total(|f| f.log_entries),
         total(|f| f.revisions)
     );
     print_quantiles("healed to holder", all.iter().map(|f| f.healed).collect());
-    print_quantiles("take-over after power-off", all.iter().filter_map(|f| f.takeover).collect());
-    print_quantiles("hand-over", all.iter().filter_map(|f| f.handover).collect());
+    print_quantiles("takeover after power loss", all.iter().filter_map(|f| f.takeover).collect());
+    print_quantiles("handover", all.iter().filter_map(|f| f.handover).collect());
     assert!(
         failures.is_empty(),
         "{} of {seeds} seeds failed:\n{}",

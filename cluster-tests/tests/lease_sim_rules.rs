@@ -1,15 +1,16 @@
-//! A checker that cannot find the violation shows nothing: with each of these rules of docs/lease.md off in turn, random search finds two holders.
-//! `lease_sim_scripts.rs` has the rules for which it would need too long.
+//! Shows that the simulation can detect violations: with each lease rule (docs/internals/lease.md)
+//! switched off in turn, random search finds one. Rules that it would take too long for have
+//! scripted tests instead.
 
 use cluster_tests::sim::{
     Options, Violated, Violation,
     run::{Failure, run_chaos, run_seed},
 };
 
-/// Seeds after which the search gives up: many times what it needs.
+/// The search gives up after this many seeds, far more than it needs.
 const SEEDS: u64 = 5_000;
 
-/// Says after how many seeds two held.
+/// Returns the first seed with two holders.
 fn search(rule: &str, options: Options) -> Option<u64> {
     search_for(Violation::TwoHolders, rule, options)
 }
@@ -25,10 +26,10 @@ fn search_for(what: Violation, rule: &str, options: Options) -> Option<u64> {
     found.map(|(seed, _)| seed)
 }
 
-/// Where one voter's word teaches, one that lies makes two holders, or none.
+/// If a single voter's hint is trusted, a liar can cause two holders or none.
 #[test]
 #[cfg_attr(debug_assertions, ignore = "takes minutes without optimisation: cargo test --release")]
-fn nobody_holds_if_one_voters_word_teaches() {
+fn no_holder_if_a_single_hint_is_trusted() {
     let mut options = Options::default();
     options.product.two_voices = false;
     let found = (1..=SEEDS).find_map(|seed| match run_seed(seed, options) {
@@ -39,16 +40,16 @@ fn nobody_holds_if_one_voters_word_teaches() {
     assert!(found.is_some());
 }
 
-/// Where removals take longer than the least reserve, and nobody measures them.
+/// Removals take longer than the minimum reserve, and the reserve does not adapt.
 #[test]
 #[cfg_attr(debug_assertions, ignore = "takes minutes without optimisation: cargo test --release")]
-fn addresses_outlast_their_lease_if_the_reserve_is_not_what_removals_take() {
+fn addresses_outlast_lease_with_a_fixed_reserve() {
     let mut options = Options::default();
     options.product.learned_reserve = false;
     assert!(search_for(Violation::LeftOn, "learned_reserve", options).is_some());
 }
 
-/// `too` is a second rule that is off, where it guards against the same.
+/// `too` switches off a second rule that guards against the same failure.
 macro_rules! found_without {
     ($($name:ident: $part:ident.$rule:ident $(, too $other:ident)?;)*) => {$(
         #[test]
@@ -64,7 +65,7 @@ macro_rules! found_without {
 
 found_without! {
     two_hold_if_a_starting_guard_does_not_remove_first: product.removal_at_start, too own_life;
-    two_hold_if_answers_of_others_than_the_voters_teach: product.only_the_asked, too two_voices;
+    two_hold_if_hints_from_non_voters_are_trusted: product.only_the_asked, too two_voices;
     two_hold_if_an_adopted_membership_stands_alone: product.told_and_adopted, too two_voices;
     two_hold_if_released_rounds_are_not_dead: product.dead_rounds;
     two_hold_if_a_holder_releases_a_failed_renewal: product.no_release_while_holding;
@@ -72,11 +73,11 @@ found_without! {
     two_hold_if_a_voter_grants_right_after_its_start: product.quiet_after_restart;
     two_hold_if_old_rounds_are_granted: product.old_rounds;
     two_hold_if_a_lease_counts_from_its_grant: product.count_from_t0;
-    two_hold_if_one_voters_word_teaches: product.two_voices;
-    two_hold_if_promises_are_of_names_alone: product.by_address;
+    two_hold_if_a_single_hint_is_trusted: product.two_voices;
+    two_hold_if_promises_ignore_addresses: product.by_address;
     two_hold_if_older_memberships_are_granted: product.refuse_older_membership;
-    two_hold_if_the_promise_is_released_before_the_removal: product.removal_before_release;
-    two_hold_if_the_promise_is_released_before_the_fence_is_closed: product.fence_before_release;
-    two_hold_if_a_voter_renews_a_bundle_that_it_does_not_know: product.whole_bundle;
+    two_hold_if_release_precedes_removal: product.removal_before_release;
+    two_hold_if_release_precedes_the_fence: product.fence_before_release;
+    two_hold_if_an_unknown_batch_is_renewed: product.whole_bundle;
     two_hold_if_several_voters_change_at_once: log.one_at_a_time;
 }

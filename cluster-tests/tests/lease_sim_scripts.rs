@@ -1,4 +1,5 @@
-//! The rules for which random search would need too long: each has a schedule that makes two holders without the rule, and none with it.
+//! Scripted schedules for the rules that random search would take too long for. Each produces two
+//! holders without its rule, and one with it.
 
 use cluster_tests::sim::{Options, TTL, Violated, dice::Dice, log::LogRuleToggles, rules::one_group, world::World};
 use lvs_agent::{
@@ -8,16 +9,17 @@ use lvs_agent::{
 };
 use std::collections::BTreeSet;
 
-/// Holds in every script, in a corner of the network that the rest does not reach.
+/// The initial holder, which the scripts partition from the rest.
 const OLD_HOLDER: usize = 0;
-/// Wants it, and votes nowhere.
+/// A competing candidate that is not a voter.
 const RIVAL: usize = 5;
 
 fn set(nodes: &[u64]) -> BTreeSet<NodeId> {
     nodes.iter().copied().map(NodeId).collect()
 }
 
-/// Six nodes on a calm network, up for a while; node 0 holds although the rival is the better candidate.
+/// Six nodes on a fault-free network. Node 0 holds the group although the rival is the better
+/// candidate.
 fn calm_world(voters: &[u64], options: Options, seed: u64) -> World {
     let options = Options { kernel_failures: false, ..options };
     let mut world = World::new(6, vec![set(voters)], one_group(&[RIVAL, OLD_HOLDER]), options, Dice::new(seed));
@@ -49,14 +51,15 @@ fn cut(world: &mut World, here: usize, there: &[usize]) {
     world.network.cut.extend(there.iter().flat_map(|other| [(here, *other), (*other, here)]));
 }
 
-/// The leader sends these followers its whole log, twice, so that they hear what has been committed.
+/// Replicates the leader's log twice, so that the followers also learn the commit index.
 fn spread(world: &mut World, leader: usize, followers: &[usize]) {
     for follower in followers.iter().chain(followers) {
         world.replicate(leader, *follower, world.log.len(leader));
     }
 }
 
-/// A change and its completion, each stored where the two lists say; says how far it got.
+/// Proposes a joint and then a uniform membership, replicating each to its list. Returns how many
+/// were proposed.
 fn change(world: &mut World, leader: usize, to: &[u64], joint_on: &[usize], uniform_on: &[usize]) -> usize {
     if !world.propose(leader, &set(to)) {
         return 0;
@@ -69,14 +72,14 @@ fn change(world: &mut World, leader: usize, to: &[u64], joint_on: &[usize], unif
     2
 }
 
-/// The rival, which has waited until then, asks at once.
+/// Makes the waiting rival request the lease immediately.
 fn rival_asks(world: &mut World) {
     world.input(RIVAL, LeaseEvent::Ready(false));
     world.input(RIVAL, LeaseEvent::Ready(true));
     pass(world, 1);
 }
 
-/// Two changes in a row, {0,1,2} to {0,1,2,3} to {1,2,3}, while the old holder holds by 0 and 1.
+/// Two changes in a row, {0,1,2} to {0,1,2,3} to {1,2,3}, while the old holder renews with 0 and 1.
 fn two_changes(options: Options, wait_between: u64, seed: u64) -> (usize, Option<Violated>) {
     let mut world = calm_world(&[0, 1, 2], options, seed);
     assert!(world.election_among(2, &[0, 1, 3, 4, 5]));
@@ -97,36 +100,36 @@ fn two_changes(options: Options, wait_between: u64, seed: u64) -> (usize, Option
 }
 
 #[test]
-fn spacing_keeps_a_lease_of_two_memberships_ago_from_meeting_a_new_one() {
+fn spacing_prevents_overlap_across_two_changes() {
     assert_eq!(two_changes(Options::default(), 0, 1), (0, None));
     let (second, found) = two_changes(without(|options| options.log.spacing = false), 0, 1);
     assert_eq!((second, found.map(|found| found.nodes)), (2, Some(vec![OLD_HOLDER, RIVAL])));
 }
 
 #[test]
-fn spacing_from_the_earlier_of_both_is_none_for_a_leader_of_long_standing() {
+fn spacing_must_count_from_the_later_time() {
     let (second, found) = two_changes(without(|options| options.log.later_of = false), 0, 1);
     assert_eq!((second, found.map(|found| found.nodes)), (2, Some(vec![OLD_HOLDER, RIVAL])));
 }
 
 #[test]
-fn guards_that_learn_late_let_an_old_membership_live() {
+fn guard_must_learn_membership_before_the_ack() {
     let late = without(|options| options.log.order_of_knowing = false);
     let found = (1..=100).find(|seed| two_changes(late, 3, *seed).1.is_some());
-    assert!(found.is_some(), "the lag is thrown: some of a hundred throws are long enough");
+    assert!(found.is_some(), "some of 100 random lags are long enough");
     for seed in 1..=100 {
         assert_eq!(two_changes(Options::default(), 3, seed), (2, None));
     }
 }
 
-/// Two leaders each store a joint membership of their own that is never committed, on either side of a split.
+/// Two leaders, on either side of a partition, each store a joint membership that never commits.
 fn rival_joints(options: Options) -> Option<Violated> {
     let mut world = calm_world(&[0, 1, 2, 3], options, 1);
     assert!(world.election_among(OLD_HOLDER, &[1, 2, 3]));
     spread(&mut world, OLD_HOLDER, &[1, 2, 3, 4, 5]);
     pass(&mut world, 3);
     assert!(world.propose(OLD_HOLDER, &set(&[0, 1, 2])), "stored on node 0 only");
-    assert!(!world.election_among(3, &[2]), "two of four elect nobody");
+    assert!(!world.election_among(3, &[2]), "two of four are no majority");
     assert!(world.election_among(3, &[1, 2]));
     spread(&mut world, 3, &[1, 2, 4, 5]);
     for node in [0, 1] {
@@ -146,7 +149,8 @@ fn joint_memberships_need_both_majorities() {
     assert_eq!(found.map(|found| found.nodes), Some(vec![OLD_HOLDER, RIVAL]));
 }
 
-/// The holder's clock is slow and everyone else's is fast, by what is allowed; again and again the holder's guard stops.
+/// The holder's clock runs slow and all others fast, within the allowed drift, while its guard is
+/// paused repeatedly.
 fn slow_holder(product: RuleToggles) -> Option<Violated> {
     let mut world = calm_world(&[0, 1, 2], Options { product, ..Options::default() }, 1);
     for node in 0..world.nodes.len() {
@@ -167,15 +171,16 @@ fn slow_holder(product: RuleToggles) -> Option<Violated> {
 }
 
 #[test]
-fn the_margin_covers_clocks_that_drift() {
+fn margin_covers_clock_drift() {
     assert_eq!(slow_holder(RuleToggles::ON), None);
     let found = slow_holder(RuleToggles { drift_margin: false, ..RuleToggles::ON });
     assert_eq!(found.map(|found| found.nodes), Some(vec![OLD_HOLDER, RIVAL]));
 }
 
-/// The ghost of docs/lease.md. A leader (node 2) commits a joint {012|0123} and stores the uniform {0123} only itself. Node 0 leads next, goes
-/// back to {012} without having committed anything of its own, and loses. Node 2 leads again, commits {0123} of its old term, and later {01234}. The
-/// ghost {012} has the newer-looking id than {0123}, so node 1 goes on granting it.
+/// The ghost membership (docs/internals/lease.md). Leader 2 commits the joint {012|0123} and stores
+/// the uniform {0123} only locally. Node 0 leads next, reverts to {012} before committing anything
+/// in its term, and loses. Node 2 leads again and commits its old {0123}, then {01234}. The ghost
+/// {012} has a higher ID than {0123}, so node 1 keeps granting under it.
 fn ghost(log: LogRuleToggles) -> Option<Violated> {
     let mut world = calm_world(&[0, 1, 2], Options { log, ..Options::default() }, 1);
     assert!(world.election_among(2, &[0, 1, 3, 4, 5]));
@@ -188,7 +193,7 @@ fn ghost(log: LogRuleToggles) -> Option<Violated> {
     assert_eq!(ghost_is_born, !log.own_term, "nothing of term 3 is committed");
     cut(&mut world, OLD_HOLDER, &[2, 3, 4, 5]);
 
-    assert!(!world.election_among(2, &[1, 3]), "its term is over, which it learns now");
+    assert!(!world.election_among(2, &[1, 3]), "it learns that its term is over");
     assert!(world.election_among(2, &[1, 3]));
     spread(&mut world, 2, &[1, 3, 4, 5]);
     pass(&mut world, 3);
@@ -198,7 +203,7 @@ fn ghost(log: LogRuleToggles) -> Option<Violated> {
 }
 
 #[test]
-fn a_leader_changes_nothing_before_it_has_committed_an_entry_of_its_own_term() {
+fn leader_must_commit_in_its_term_before_changes() {
     let ghost_can_be_born = LogRuleToggles { own_term: false, completes_forward: false, ..LogRuleToggles::ON };
     assert_eq!(ghost(ghost_can_be_born).map(|found| found.nodes), Some(vec![OLD_HOLDER, RIVAL]));
     assert_eq!(
@@ -210,8 +215,9 @@ fn a_leader_changes_nothing_before_it_has_committed_an_entry_of_its_own_term() {
     assert_eq!(ghost(LogRuleToggles::ON), None);
 }
 
-/// A holder lets go, and its `Release` to voter 1 is late. That voter's guard starts again, and forgets. The holder's node starts again with the clock that numbers
-/// rounds gone back, and hears nothing of voter 2, which remembers. It takes the group with the promises of 0 and 1, in a round before the one of the `Release`.
+/// The holder releases, but its `Release` to voter 1 is delayed. That voter restarts and forgets.
+/// The holder restarts with its wall clock stepped back, cut off from voter 2, which remembers. It
+/// then reacquires the group from 0 and 1 in a round earlier than that of the `Release`.
 fn late_release(product: RuleToggles) -> Option<Violated> {
     let mut world = calm_world(&[0, 1, 2], Options { product, ..Options::default() }, 1);
     world.input(RIVAL, LeaseEvent::Ready(false));
@@ -237,7 +243,7 @@ fn late_release(product: RuleToggles) -> Option<Violated> {
 }
 
 #[test]
-fn a_late_release_of_an_earlier_life_ends_no_promise() {
+fn late_release_from_old_incarnation_is_ignored() {
     assert_eq!(late_release(RuleToggles::ON), None);
     let found = late_release(RuleToggles { own_life: false, ..RuleToggles::ON });
     assert_eq!(found.map(|found| found.nodes), Some(vec![OLD_HOLDER, RIVAL]));

@@ -1,14 +1,15 @@
-//! Verdicts under a search by chance: with every rule on nothing is violated, with any one off something is.
+//! Random search over health verdicts. With all rules on there is no violation; with any one off
+//! there is.
 //!
-//! `LVS_SIM_SEEDS=N` runs N seeds, from `LVS_SIM_FIRST` on; `LVS_SIM_SEED=S` runs that one.
+//! `LVS_SIM_SEEDS=N` runs N seeds starting at `LVS_SIM_FIRST`. `LVS_SIM_SEED=S` runs a single seed.
 
 use cluster_tests::sim::verdicts::{Cluster, Findings, Millis, VerdictRules, Violation};
 
-/// Without optimisation, so many take seconds.
+/// Takes a few seconds in a debug build.
 const SEEDS: u64 = if cfg!(debug_assertions) { 5 } else { 1_000 };
-/// Seeds after which the search for a violation gives up: many times what it needs.
+/// The search for a violation gives up after this many seeds, far more than it needs.
 const MOST_SEEDS: u64 = 5_000;
-/// Each lasts so long, by the clocks of the simulation.
+/// The simulated duration of each seed.
 const LASTS: Millis = 120_000;
 
 fn from_environment(name: &str) -> Option<u64> {
@@ -39,7 +40,7 @@ fn search(cluster: fn(u64, VerdictRules) -> Cluster) -> Findings {
     }
     let Findings { steps, decisions, changes, right, slowest, pools, slowest_pool } = all;
     println!(
-        "{steps} steps, {decisions} decisions, {changes} verdicts committed, the slowest within {slowest} ms; {right} looks at right ones; {pools} pools, the slowest right after {slowest_pool} ms"
+        "{steps} steps, {decisions} decisions, {changes} verdicts committed (slowest {slowest} ms), {right} verdicts confirmed, {pools} pools checked (slowest recovery {slowest_pool} ms)"
     );
     assert!(
         failures.is_empty(),
@@ -51,9 +52,9 @@ fn search(cluster: fn(u64, VerdictRules) -> Cluster) -> Findings {
 }
 
 #[test]
-fn no_verdict_is_wrong_and_none_is_missing_while_a_majority_of_the_observers_is_honest() {
+fn no_verdict_is_wrong_with_an_honest_majority() {
     let found = search(Cluster::new);
-    assert!(found.decisions > 0 && found.right > 0, "nothing was looked at");
+    assert!(found.decisions > 0 && found.right > 0, "no verdict was checked");
 }
 
 #[test]
@@ -81,13 +82,13 @@ macro_rules! found_without {
 }
 
 found_without! {
-    what_was_so_long_ago_is_decided_if_nodes_that_are_not_heard_vote: silence, WrongDecision;
-    a_liar_decides_if_one_vote_is_enough: majority, WrongDecision;
-    a_server_is_not_judged_that_few_can_ask_if_those_are_counted_that_cannot: able_only, NotCommitted;
-    a_former_servers_state_is_decided_if_answers_to_former_checks_are_votes: fingerprint, WrongDecision;
-    lost_packets_and_a_liar_decide_if_a_suspicion_is_a_vote: suspicion, WrongDecision;
-    a_server_that_comes_and_goes_is_taken_in_each_time_without_damping: damping, TooOften;
-    a_liar_makes_up_weights_if_one_observer_is_enough: middle, WrongWeight;
-    two_liars_make_up_weights_if_those_have_a_say_that_do_not_observe: observers_only, WrongWeight;
+    stale_verdict_if_unreachable_nodes_vote: silence, WrongDecision;
+    liar_decides_if_one_vote_is_enough: majority, WrongDecision;
+    no_verdict_if_unable_observers_count: able_only, NotCommitted;
+    wrong_verdict_if_old_check_results_count: fingerprint, WrongDecision;
+    wrong_verdict_if_a_suspicion_is_a_vote: suspicion, WrongDecision;
+    verdict_flaps_without_damping: damping, TooOften;
+    wrong_weight_if_one_observer_is_enough: middle, WrongWeight;
+    wrong_weight_if_non_observers_count: observers_only, WrongWeight;
     pool_stays_wrong_if_lost_observers_count: lost_observers, DeadServer;
 }

@@ -1,6 +1,7 @@
-//! Messages that are not only parsed: two nodes that gossip, and a third that says what it likes to one of them.
+//! Stateful gossip fuzzing: two honest nodes gossip while a third sends arbitrary messages to one.
 //!
-//! What is promised: neither node's chitchat ends; what each of them says is its own again after the next upkeep, and the other has it after a few rounds.
+//! Invariants: chitchat never panics, each node restores its own state at the next upkeep, and its
+//! peer has that state after a few rounds.
 
 use super::{Outcome, Target, refused, sample};
 use crate::{
@@ -32,13 +33,14 @@ const NAMES: [&str; 3] = ["me", "a", "z"];
 const ME: usize = 0;
 const A: usize = 1;
 const LIAR: usize = 2;
-/// Messages of one input; there is room for all of them in a socket's queue.
+/// Maximum messages per input. All fit in a socket's queue.
 const MAX_MESSAGES: usize = 32;
-/// Rounds in which a word is whole again. The first tells who is ahead, the second hears it said again.
+/// Rounds needed to converge. The first reveals which node is ahead, and the second resends the
+/// state.
 const ROUNDS: usize = 4;
 
 pub fn targets() -> Vec<Target> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a thread can wait");
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("the runtime starts");
     let key = NodeKey::generate();
     let apply = move |bytes: &[u8]| runtime.block_on(told(bytes, &key));
     let mut applied = Target::new("gossip-applied", seeds(), 1 << 16, apply);
@@ -54,12 +56,12 @@ fn number(node: usize) -> NodeId {
     NodeId(node as u64 + 1)
 }
 
-/// Everything happens in one second.
+/// The clock stands still throughout.
 fn voice(node: usize) -> Voice {
     Voice { node: number(node), session: 1, now: BootInstant::from_boot(Duration::from_secs(9)) }
 }
 
-/// The liar's messages to `me`, each with its length, in the order in which they come.
+/// Delivers the attacker's length-prefixed messages to `me`, in order.
 async fn told(bytes: &[u8], key: &NodeKey) -> Outcome {
     let (mut me, mut a) = (Node::start(ME).await, Node::start(A).await);
     me.say("7", key).await;
@@ -73,7 +75,7 @@ async fn told(bytes: &[u8], key: &NodeKey) -> Outcome {
         rest = more;
         answers.extend(me.hear(LIAR, body).await);
         messages += 1;
-        // An honest word in between.
+        // Interleave an honest update.
         if messages == 1 {
             a.say("8", key).await;
         }
@@ -81,7 +83,7 @@ async fn told(bytes: &[u8], key: &NodeKey) -> Outcome {
             break;
         }
     }
-    me.mouth.lock().expect("nobody panics with it").clear();
+    me.mouth.lock().expect("not poisoned").clear();
     for _ in 0..ROUNDS {
         exchange(&mut me, &mut a).await;
         me.keep_up(&a, key).await;
@@ -90,16 +92,16 @@ async fn told(bytes: &[u8], key: &NodeKey) -> Outcome {
     me.say("9", key).await;
     a.say("9", key).await;
     exchange(&mut me, &mut a).await;
-    assert_eq!(me.copy_of(&a).await, a.entries(), "a's word, as this node has it");
-    assert_eq!(a.copy_of(&me).await, me.entries(), "this node's word, as a has it");
-    assert!(me.handle.with_chitchat(|chitchat| chitchat.node_states().len()).await < 1000, "there are too many starts");
+    assert_eq!(me.copy_of(&a).await, a.entries(), "this node's copy of a's state");
+    assert_eq!(a.copy_of(&me).await, me.entries(), "a's copy of this node's state");
+    assert!(me.handle.with_chitchat(|chitchat| chitchat.node_states().len()).await < 1000, "too many node generations");
     for node in [me, a] {
-        node.handle.shutdown().await.expect("it only does as it is told");
+        node.handle.shutdown().await.expect("clean shutdown");
     }
     if answers.is_empty() { Outcome::Taken } else { refused(&answers.join(", ")) }
 }
 
-/// Each asks the other, until nothing more is said.
+/// Gossips in both directions until neither has more to send.
 async fn exchange(one: &mut Node, other: &mut Node) {
     one.ask(other).await;
     other.ask(one).await;
@@ -111,7 +113,7 @@ struct Node {
     validation: Validation,
     said: LocalState,
     ear: mpsc::Sender<(SocketAddr, ChitchatMessage)>,
-    /// How many messages were given to it, and how many it is done with.
+    /// Messages delivered, and messages fully processed.
     given: usize,
     done: watch::Receiver<usize>,
     mouth: Mouth,
@@ -125,7 +127,7 @@ impl Node {
         let (doing, done) = watch::channel(0);
         let mouth = Mouth::default();
         let socket = Throat { heard, taken: 0, doing, mouth: mouth.clone() };
-        let handle = spawn_chitchat(config(index), Vec::new(), &Body(Mutex::new(Some(socket)))).await.expect("a socket is there");
+        let handle = spawn_chitchat(config(index), Vec::new(), &Body(Mutex::new(Some(socket)))).await.expect("the fake transport opens");
         let mut validation = Validation::new(id(index), CLUSTER.to_owned(), Duration::from_secs(300));
         let mut speakers = PeerKeys::default();
         for (index, name) in NAMES.iter().enumerate() {
@@ -140,7 +142,7 @@ impl Node {
         self.said.entries().clone()
     }
 
-    /// A key changes, another comes or goes.
+    /// Changes one key and replaces another.
     async fn say(&mut self, revision: &str, key: &NodeKey) {
         let more = format!("obs/http/r{revision}");
         self.say_entries([("rev".to_owned(), revision.to_owned()), (more, "up".to_owned())].into(), key).await;
@@ -155,15 +157,15 @@ impl Node {
         self.validation.own_numbers(self.said.version(), heartbeat.into());
     }
 
-    /// What another node says in a message; why it is not all believed.
+    /// Delivers a message, and returns the reasons why any part of it was rejected.
     async fn hear(&mut self, by: usize, body: &[u8]) -> Vec<String> {
         match self.validation.hear(voice(by), body) {
             Ok(heard) => {
                 let from = id(by).gossip_advertise_addr;
-                self.ear.send((from, heard.message)).await.expect("it listens");
+                self.ear.send((from, heard.message)).await.expect("the socket is open");
                 self.given += 1;
                 let given = self.given;
-                self.done.wait_for(|done| *done >= given).await.expect("chitchat has ended: it panicked");
+                self.done.wait_for(|done| *done >= given).await.expect("chitchat panicked");
                 heard.doubts.into_iter().map(|why| why.to_string()).collect()
             }
             Err(why) => vec![why.to_string()],
@@ -172,14 +174,14 @@ impl Node {
 
     async fn ask(&mut self, other: &mut Self) {
         self.handle.gossip(id(other.index).gossip_advertise_addr).expect("chitchat runs");
-        while self.mouth.lock().expect("nobody panics with it").is_empty() {
+        while self.mouth.lock().expect("not poisoned").is_empty() {
             tokio::task::yield_now().await;
         }
         loop {
             let mut quiet = true;
             for turn in [true, false] {
                 let (speaker, hearer) = if turn { (&mut *self, &mut *other) } else { (&mut *other, &mut *self) };
-                let said = std::mem::take(&mut *speaker.mouth.lock().expect("nobody panics with it"));
+                let said = std::mem::take(&mut *speaker.mouth.lock().expect("not poisoned"));
                 let ear = id(hearer.index).gossip_advertise_addr;
                 for (_, body) in said.into_iter().filter(|(to, _)| *to == ear) {
                     hearer.hear(speaker.index, &body).await;
@@ -192,7 +194,8 @@ impl Node {
         }
     }
 
-    /// As `gossip::task` does now and then: puts its own word right, and hears that of another anew that is not what it said.
+    /// Mirrors the gossip task's upkeep: repairs the local state, and refetches a peer's state if
+    /// it is wrong.
     async fn keep_up(&mut self, other: &Self, key: &NodeKey) {
         let entries = self.entries();
         if !self.handle.with_chitchat(|chitchat| self.said.is_intact(chitchat)).await {
@@ -218,7 +221,7 @@ fn config(index: usize) -> ChitchatConfig {
     ChitchatConfig {
         chitchat_id: id(index),
         cluster_id: CLUSTER.to_owned(),
-        // It speaks when it is told to.
+        // Rounds are triggered manually.
         gossip_interval: Duration::from_secs(3600),
         listen_addr: id(index).gossip_advertise_addr,
         seed_nodes: Vec::new(),
@@ -229,13 +232,13 @@ fn config(index: usize) -> ChitchatConfig {
     }
 }
 
-/// A transport of one socket.
+/// A transport with a single fake socket.
 struct Body(Mutex<Option<Throat>>);
 
 #[async_trait::async_trait]
 impl Transport for Body {
     async fn open(&self, _: SocketAddr) -> anyhow::Result<Box<dyn Socket>> {
-        Ok(Box::new(self.0.lock().expect("nobody panics with it").take().expect("chitchat opens one socket")))
+        Ok(Box::new(self.0.lock().expect("not poisoned").take().expect("chitchat opens one socket")))
     }
 }
 
@@ -251,14 +254,14 @@ impl Socket for Throat {
     async fn send(&mut self, to: SocketAddr, message: ChitchatMessage) -> anyhow::Result<()> {
         let mut body = Vec::new();
         message.serialize(&mut body);
-        self.mouth.lock().expect("nobody panics with it").push((to, body));
+        self.mouth.lock().expect("not poisoned").push((to, body));
         Ok(())
     }
 
-    /// Whoever asks for a message is done with those before it.
+    /// Calling `recv` implies that all earlier messages have been processed.
     async fn recv(&mut self) -> anyhow::Result<(SocketAddr, ChitchatMessage)> {
         self.doing.send_replace(self.taken);
-        let message = self.heard.recv().await.ok_or_else(|| anyhow::anyhow!("nobody speaks any more"))?;
+        let message = self.heard.recv().await.ok_or_else(|| anyhow::anyhow!("channel closed"))?;
         self.taken += 1;
         Ok(message)
     }
@@ -269,7 +272,7 @@ fn framed(messages: &[Vec<u8>]) -> Vec<u8> {
     messages.iter().flat_map(|body| length(body).into_iter().chain(body.iter().copied())).collect()
 }
 
-/// All that a liar can say without being refused.
+/// Everything that an attacker can send without being rejected.
 fn seeds() -> Vec<Vec<u8>> {
     let (me, a, z) = (&id(ME), &id(A), &id(LIAR));
     let ask = craft::syn(CLUSTER, &craft::digest(&[]));

@@ -1,4 +1,4 @@
-//! Lease messages, and what guard, worker and script runner say to each other.
+//! Fuzz targets for lease messages and for the messages between guard, worker and script runner.
 
 use super::{Target, coded, encoded, sample};
 use crate::{
@@ -11,7 +11,7 @@ use crate::{
 };
 use std::{sync::Arc, time::Duration};
 
-/// As `guard::io::socket` takes them.
+/// The limit of the guard's socket.
 const MAX_MESSAGE_BYTES: usize = 8 << 10;
 
 pub fn targets() -> Vec<Target> {

@@ -1,4 +1,4 @@
-//! What real servers answer to checks, as far as the agent reads it itself.
+//! Fuzz targets for the probe responses that the agent parses itself.
 
 use super::{Outcome, Target, refused};
 use crate::{
@@ -18,7 +18,7 @@ use domain::{
 };
 use md5::{Digest, Md5};
 
-/// Random bytes of a probe, which are the same each time here.
+/// A fixed stand-in for a probe's random bytes.
 const CHANCE: [u8; 16] = [7; 16];
 
 pub fn targets() -> Vec<Target> {
@@ -28,9 +28,9 @@ pub fn targets() -> Vec<Target> {
         record: "A".to_owned(),
         answer: Some("192.0.2.1".to_owned()),
     };
-    let query = dns::query(&check, 7).expect("it is a name");
+    let query = dns::query(&check, 7).expect("valid name");
     let answer = answer(&query);
-    let (gateway, chance) = ("10.0.0.1".parse().expect("it is an address"), [7; 12]);
+    let (gateway, chance) = ("10.0.0.1".parse().expect("valid address"), [7; 12]);
     let request = ping::request(gateway, chance);
     let mut reply = [&[0x45][..], &[0; 19], &request].concat();
     reply[20] = 0;
@@ -38,11 +38,11 @@ pub fn targets() -> Vec<Target> {
         Target::new("health-dns", vec![answer], 1 << 16, move |bytes| match dns::judged(&query, bytes, &check) {
             Some(Ok(_)) => Outcome::Taken,
             Some(Err(why)) => refused(&why),
-            None => refused("no answer to this question"),
+            None => refused("not a response to this query"),
         }),
         Target::new("health-ping", vec![reply], 128, move |bytes| match ping::is_reply(gateway, bytes, &request) {
             true => Outcome::Taken,
-            false => refused("no answer to this request"),
+            false => refused("not a reply to this request"),
         }),
         Target::new("health-radius", vec![accepted()], 4096, |bytes| heard(AppProtocol::Radius, bytes)),
         Target::new("health-mysql", vec![mysql()], 1 << 14, |bytes| heard(AppProtocol::Mysql, bytes)),
@@ -59,37 +59,37 @@ const CHUNKED: &[u8] = b"HTTP/1.1 302 Found\r\nLocation: /\r\nTransfer-Encoding:
 
 fn http(bytes: &[u8]) -> Outcome {
     let Ok(Some((mut head, body))) = Heads::default().take(bytes) else { return refused("no head") };
-    if head.framing.take(&body, |_| {}).is_ok() && head.framing.may_end() { Outcome::Taken } else { refused("no whole body") }
+    if head.framing.take(&body, |_| {}).is_ok() && head.framing.may_end() { Outcome::Taken } else { refused("incomplete body") }
 }
 
 fn dialogue(name: &'static str, protocol: AppProtocol, sample: &[u8]) -> Target {
     Target::new(name, vec![sample.to_vec()], 1 << 14, move |bytes| heard(protocol, bytes))
 }
 
-/// A server says all of this, message by message, to an observer who logs in, and asks a database something.
+/// Feeds `bytes`, message by message, to a probe that logs in and runs a query where supported.
 fn heard(protocol: AppProtocol, bytes: &[u8]) -> Outcome {
     let query = protocol.has_queries().then(|| "select 1".to_owned());
     let check = ProtocolCheck { user: protocol.login().0.then(|| "probe".to_owned()), query, ..ProtocolCheck::of(protocol) };
-    let server = "10.0.0.1:1812".parse().expect("it is an address");
+    let server = "10.0.0.1:1812".parse().expect("valid address");
     let occasion =
         Occasion { password: Some(b"secret"), secret: Some(b"secret"), chance: CHANCE, ..Occasion::plain(server, server) };
-    let mut conversation = recipes::conversation(&check, &occasion).expect("the protocol is one");
+    let mut conversation = recipes::conversation(&check, &occasion).expect("supported protocol");
     let (mut reaction, mut rest) = (conversation.begin(), bytes);
     loop {
         match reaction {
             Reaction::Listen | Reaction::Say(_) => {}
             Reaction::Pass(_) => return Outcome::Taken,
-            Reaction::Refused(_) => return refused("the server is at fault"),
+            Reaction::Refused(_) => return refused("the server refused"),
             Reaction::Failed(why) | Reaction::Unable(why) => return refused(why),
-            Reaction::StartTls(_) | Reaction::RetryWithoutTls => return refused("nobody has asked for TLS"),
+            Reaction::StartTls(_) | Reaction::RetryWithoutTls => return refused("TLS was not requested"),
         }
-        let Some(length) = conversation.length(rest) else { return refused("more is waited for") };
+        let Some(length) = conversation.length(rest) else { return refused("incomplete message") };
         let (message, further) = rest.split_at(length);
         (reaction, rest) = (conversation.hear(message), further);
     }
 }
 
-/// A greeting, another way to log in, a login that is taken, and one column with one row.
+/// A greeting, an authentication switch, a successful login and a one-row result.
 fn mysql() -> Vec<u8> {
     let greeting = [&b"\x0a8.0\0"[..], &[1; 44], b"caching_sha2_password\0"].concat();
     let switch = [&b"\xfemysql_native_password\0"[..], &[1; 20], b"\0"].concat();
@@ -97,7 +97,7 @@ fn mysql() -> Vec<u8> {
     packets.into_iter().flat_map(|packet| [&[packet.len() as u8, 0, 0, 0][..], packet].concat()).collect()
 }
 
-/// A login by SCRAM that is taken, and one row.
+/// A successful SCRAM login and one row.
 fn postgresql() -> Vec<u8> {
     let challenge = format!("\0\0\0\x0br={}x,s=W22Z,i=1", "07".repeat(16));
     let messages: [(u8, &[u8]); 6] = [
@@ -119,8 +119,8 @@ fn accepted() -> Vec<u8> {
 }
 
 fn answer(query: &Message<Vec<u8>>) -> Vec<u8> {
-    let name = query.first_question().expect("it has a question").qname().to_vec();
-    let mut answer = MessageBuilder::new_vec().start_answer(query, Rcode::NOERROR).expect("a vector takes all");
-    answer.push((name, 3600, A::from_octets(192, 0, 2, 1))).expect("a vector takes all");
+    let name = query.first_question().expect("the query has a question").qname().to_vec();
+    let mut answer = MessageBuilder::new_vec().start_answer(query, Rcode::NOERROR).expect("a Vec grows");
+    answer.push((name, 3600, A::from_octets(192, 0, 2, 1))).expect("a Vec grows");
     answer.into_message().into_octets()
 }

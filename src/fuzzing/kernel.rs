@@ -1,4 +1,4 @@
-//! The kernel's answers about IPVS.
+//! Fuzz targets for IPVS netlink responses.
 
 use super::{Outcome, Target, refused};
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
 };
 use std::net::IpAddr;
 
-/// A dump comes in pieces of at most so many bytes (`netlink_dump`).
+/// Maximum size of one part of a dump (`netlink_dump`).
 const MAX_BYTES: usize = 64 << 10;
 
 pub fn targets() -> Vec<Target> {
@@ -26,7 +26,7 @@ pub fn targets() -> Vec<Target> {
     ]
 }
 
-/// Goes through a datagram as the socket does.
+/// Iterates over a datagram's frames as the socket does.
 fn every_frame(bytes: &[u8]) -> Outcome {
     for frame in frames(bytes) {
         match frame.map(|frame| frame.acknowledgement()) {
@@ -42,7 +42,7 @@ fn key(version: u8) -> ServiceKey {
     ServiceKey::Address { protocol: Protocol::Tcp, address, port: 80 }
 }
 
-/// A request to add has the attributes in which a dump lists.
+/// An add request has the same attributes as a dump entry.
 fn added_services() -> Vec<Vec<u8>> {
     let options = |version| ServiceOptions::plain(&Scheduler::Wlc, key(version).family());
     [4, 6].map(|version| bytes(&IpvsStep::AddService(key(version), options(version)))).to_vec()
@@ -60,7 +60,7 @@ fn bytes(step: &IpvsStep) -> Vec<u8> {
 
 fn payloads(datagrams: &[Vec<u8>]) -> Vec<Vec<u8>> {
     let whole = datagrams.iter().flat_map(|bytes| frames(bytes));
-    whole.map(|frame| frame.expect("it was made whole").payload.to_vec()).collect()
+    whole.map(|frame| frame.expect("well-formed frame").payload.to_vec()).collect()
 }
 
 fn family() -> Vec<u8> {
@@ -71,7 +71,7 @@ fn info() -> Vec<u8> {
     answer(&Attributes::default().put_u32(1, 0x0001_0201).put_u32(2, 4096))
 }
 
-/// Behind a generic netlink header.
+/// Prefixes a generic netlink header.
 fn answer(attributes: &Attributes) -> Vec<u8> {
     let request = crate::kernel::io::ipvs::frame::Request::new(30, 1, attributes);
     request.numbered(1).skip(crate::kernel::io::ipvs::frame::HEADER_BYTES).collect()
@@ -80,7 +80,7 @@ fn answer(attributes: &Attributes) -> Vec<u8> {
 fn frame_seeds() -> Vec<Vec<u8>> {
     let mut seeds = added_services();
     seeds.push([added_dests().concat(), added_services().concat()].concat());
-    // NLMSG_ERROR, capped, with the kernel's words.
+    // A capped NLMSG_ERROR with an extended message.
     let mut refusal = vec![0; 4];
     refusal.extend(2_u16.to_ne_bytes());
     refusal.extend(0x300_u16.to_ne_bytes());

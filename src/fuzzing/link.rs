@@ -1,4 +1,4 @@
-//! Datagrams' envelopes, and chitchat's messages in them.
+//! Fuzz targets for datagram envelopes and the chitchat messages inside them.
 
 use super::{Outcome, Target, sample};
 use crate::{
@@ -24,14 +24,14 @@ pub fn targets() -> Vec<Target> {
     let (datagrams, receiver) = datagrams();
     let open = move |bytes: &[u8]| receiver.open(sample::addr(1), &mut bytes.to_vec(), NOW).into();
     let mut messages = Target::new("gossip-message", messages(), MAX_PARCEL_BYTES, message);
-    // A message's deltas are compressed: this is what bounds them, see `gossip::wire`.
+    // Deltas are compressed, so the decompression limit bounds the memory.
     messages.memory = (200, 16 << 20);
     let parcels = Target::new("gossip-parts", vec![parts_of(3), parts_of(MAX_PARTS)], 1 << 16, put_together);
     vec![Target::new("link-datagram", datagrams, MAX_DATAGRAM_BYTES, open), messages, parcels]
 }
 
-/// Bodies of three members' datagrams, each with its member and its length: no more is kept of them than may be, and what comes whole is no longer than
-/// a message in parts may be.
+/// Feeds datagram bodies from three members, each prefixed by member and length. Checks the limits
+/// on buffered bytes and on reassembled messages.
 fn put_together(bytes: &[u8]) -> Outcome {
     let (mut assembly, mut rest, mut at) = (Assembly::default(), bytes, Duration::ZERO);
     let mut outcome = Outcome::Taken;
@@ -45,15 +45,15 @@ fn put_together(bytes: &[u8]) -> Outcome {
             Ok(whole) => assert!(whole.is_none_or(|whole| whole.len() <= MAX_PARTED_BYTES)),
             Err(why) => outcome = Outcome::Refused(why.to_string()),
         }
-        assert!(assembly.bytes() <= 3 * 3 * MAX_PARTED_BYTES, "{} bytes are kept", assembly.bytes());
+        assert!(assembly.bytes() <= 3 * 3 * MAX_PARTED_BYTES, "{} bytes are buffered", assembly.bytes());
     }
     outcome
 }
 
-/// Two members' messages of so many parts, the one's between the other's.
+/// Interleaved messages of `count` parts from two members.
 fn parts_of(count: usize) -> Vec<u8> {
     let message = vec![b'm'; parts::PART_BYTES * (count - 1) + 1];
-    let parts = parts::split(7, &message).expect("it is of a few parts");
+    let parts = parts::split(7, &message).expect("within the part limit");
     let framed = parts.flat_map(|part| {
         let length = u16::try_from(part.len()).expect("a part fits a datagram").to_le_bytes();
         [0_u8, 1].map(|member| [&[member][..], &length, &part].concat())
@@ -61,27 +61,27 @@ fn parts_of(count: usize) -> Vec<u8> {
     framed.collect::<Vec<_>>().concat()
 }
 
-/// A notice, signed datagrams and paired ones, and the member that they are for.
+/// A notice, signed datagrams and paired datagrams, with their receiver.
 fn datagrams() -> (Vec<Vec<u8>>, Seal) {
     let [sender, receiver] = seals();
     let from = |seal: &Seal, to: u8, body: &[u8]| seal.seal(sample::addr(to), body).expect("a short body for a member");
     let mut early = from(&receiver, 1, b"hello");
     let Ok(Opened::Answer(notice)) = sender.open(sample::addr(2), &mut early, NOW) else {
-        panic!("it does not know the session")
+        panic!("expected a notice for the unknown session")
     };
     let bodies = [&b""[..], b"hello", &[7; 1000]];
     let signed = bodies.map(|body| from(&sender, 2, body));
-    // Each hears the other's session named, from when on they are a pair.
+    // Each side sees its own session echoed, which pairs them.
     let mut meeting = from(&sender, 2, b"hello");
     receiver.open(sample::addr(1), &mut meeting, NOW).expect("it is signed");
     let mut reply = from(&receiver, 1, b"hello");
     sender.open(sample::addr(2), &mut reply, NOW).expect("it is for this session");
     let paired = bodies.map(|body| from(&sender, 2, body));
-    assert!(paired[0].len() < signed[0].len(), "they are no pair");
+    assert!(paired[0].len() < signed[0].len(), "the nodes did not pair");
     ([vec![notice], signed.to_vec(), paired.to_vec()].concat(), receiver)
 }
 
-/// Two members that know each other's keys: nodes 1 and 2 at addresses that end so.
+/// Nodes 1 and 2, which know each other's keys.
 fn seals() -> [Seal; 2] {
     let keys = [1_u8, 2].map(|last| (last, Arc::new(NodeKey::generate())));
     let members = keys.iter().map(|(last, key)| (NodeId((*last).into()), (sample::addr(*last), key.public()))).collect();
@@ -92,12 +92,13 @@ fn seals() -> [Seal; 2] {
     })
 }
 
-/// Not written again: chitchat asserts that what it writes is as long as what it read, which another compression is not.
+/// Skips the round trip: chitchat asserts that it writes as many bytes as it read, which fails for
+/// differently compressed input.
 fn message(bytes: &[u8]) -> Outcome {
     Message::read(bytes).and_then(|message| message.write()).into()
 }
 
-/// By hand after chitchat 0.11's `message.rs`, `digest.rs` and `delta.rs`, whose parts cannot be made from outside.
+/// Hand-encoded following chitchat 0.11, whose message parts have no public constructors.
 fn messages() -> Vec<Vec<u8>> {
     let mut digest = 1_u16.to_le_bytes().to_vec();
     id().serialize(&mut digest);
@@ -114,7 +115,7 @@ fn id() -> ChitchatId {
     ChitchatId::new("d1".to_owned(), 1_800_000_000, ([10, 0, 0, 11], 7400).into())
 }
 
-/// A node and two of its keys, in one block that is not compressed.
+/// One node and two of its keys, in an uncompressed block.
 fn delta() -> Vec<u8> {
     let mut items = vec![0];
     id().serialize(&mut items);

@@ -1,4 +1,4 @@
-//! What nodes ask each other over TCP, and what lies on Raft's disk.
+//! Fuzz targets for RPCs and for Raft's on-disk records.
 
 use super::{Outcome, Target, coded, encoded, sample};
 use crate::{
@@ -32,7 +32,7 @@ use std::collections::BTreeMap;
 
 const PLACE: &str = "entry 7";
 
-/// A mutation seldom guesses a checksum: what it covers is a target of its own.
+/// Mutations rarely hit a valid checksum, so checksummed content has its own target.
 pub fn targets() -> Vec<Target> {
     let entries = entries();
     let records = entries

@@ -1,4 +1,4 @@
-//! Values with everything in them, as seeds.
+//! Sample values with every field populated, used as fuzzing seeds.
 
 use crate::{
     config::cluster,
@@ -85,7 +85,7 @@ pub fn roles() -> Roles {
 }
 
 pub fn rules() -> RuleSet {
-    cluster::parse("sample", CLUSTER_FILE).expect("the sample is right")
+    cluster::parse("sample", CLUSTER_FILE).expect("the sample is valid")
 }
 
 pub fn target() -> Target {
@@ -173,11 +173,11 @@ pub fn changes() -> Vec<Command> {
     changes
 }
 
-/// What they make.
+/// The state after applying [`changes`].
 pub fn state() -> ClusterState {
     let mut state = ClusterState::default();
     for change in changes() {
-        // Whatever is refused is not in the sample.
+        // Refused commands are simply left out.
         let _ = state.apply(&change);
     }
     state

@@ -1,4 +1,4 @@
-//! What people and nodes write as text: configuration, the admin API's bodies, gossiped words, tokens, names and keys.
+//! Fuzz targets for text: configuration files, API bodies, gossip entries, tokens, names and keys.
 
 use super::{Outcome, Target, refused, sample};
 use crate::{
@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 pub fn targets() -> Vec<Target> {
     let mut targets = bodies();
     let mut cluster_file = Target::new("config-cluster-file", vec![sample::CLUSTER_FILE.into()], MAX_FILE_BYTES, cluster_file);
-    // Every problem of a file is told, with its line.
+    // Every problem is reported with its source line.
     cluster_file.memory = (2000, 4 << 20);
     let mut agent_file = Target::new("config-agent-file", vec![sample::AGENT_FILE.into()], 1 << 20, |bytes| {
         text(bytes, |text| problems(AgentConfig::parse("agent.toml", text, "d1").map(drop)))
@@ -49,18 +49,18 @@ pub fn targets() -> Vec<Target> {
 fn text(bytes: &[u8], parse: impl FnOnce(&str) -> Outcome) -> Outcome {
     match std::str::from_utf8(bytes) {
         Ok(text) => parse(text),
-        Err(_) => refused("no text"),
+        Err(_) => refused("not UTF-8"),
     }
 }
 
-/// What was parsed can be written, and is the same when it is parsed again.
+/// Checks that a parsed value round-trips.
 fn parsed<T: std::str::FromStr<Err: std::error::Error + 'static>>(text: &str, write: impl Fn(&T) -> String) -> Outcome {
     match text.parse::<T>() {
         Err(error) => Err::<(), _>(error).into(),
         Ok(value) => {
             let written = write(&value);
             let again = written.parse::<T>();
-            assert_eq!(again.ok().map(|value| write(&value)), Some(written), "it reads as something else");
+            assert_eq!(again.ok().map(|value| write(&value)), Some(written), "the round trip changed the value");
             Outcome::Taken
         }
     }
@@ -73,7 +73,7 @@ fn problems(result: Result<(), Problems>) -> Outcome {
     }
 }
 
-/// A file that is right is the same after it was exported and read again.
+/// Checks that a valid file round-trips through export.
 fn cluster_file(bytes: &[u8]) -> Outcome {
     text(bytes, |text| match cluster::parse("cluster.toml", text) {
         Err(found) => problems(Err(found)),
@@ -91,9 +91,9 @@ fn json<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Outcome {
         Ok(value) => value,
         Err(error) => return Err::<(), _>(error).into(),
     };
-    let written = serde_json::to_vec(&value).expect("what was read can be written");
-    let again: T = serde_json::from_slice(&written).expect("what was written can be read");
-    assert_eq!(serde_json::to_vec(&again).expect("it was written before"), written, "it reads as another value");
+    let written = serde_json::to_vec(&value).expect("a decoded value can be encoded");
+    let again: T = serde_json::from_slice(&written).expect("an encoded value can be decoded");
+    assert_eq!(serde_json::to_vec(&again).expect("it was encoded before"), written, "the round trip changed the value");
     Outcome::Taken
 }
 
@@ -127,16 +127,16 @@ fn bodies() -> Vec<Target> {
     targets
 }
 
-/// A node's entries, `KEY=VALUE` a line.
+/// Parses a node's gossip entries, one `KEY=VALUE` per line.
 fn read_word(bytes: &[u8]) -> Outcome {
     let text = String::from_utf8_lossy(bytes);
     let heard = keys::read(text.lines().filter_map(|line| line.split_once('=')));
     assert!(
         heard.view.observations.values().all(|seen| !seen.reason.to_string().chars().any(char::is_control)),
-        "not fit for a terminal"
+        "contains control characters"
     );
-    assert!(heard.view.obstacles.values().all(|why| !why.chars().any(char::is_control)), "not fit for a terminal");
-    assert!(heard.view.less_fit.values().all(|less| !less.why.chars().any(char::is_control)), "not fit for a terminal");
+    assert!(heard.view.obstacles.values().all(|why| !why.chars().any(char::is_control)), "contains control characters");
+    assert!(heard.view.less_fit.values().all(|less| !less.why.chars().any(char::is_control)), "contains control characters");
     let NodeView {
         live: _,
         returns: _,
@@ -182,14 +182,14 @@ fn read_word(bytes: &[u8]) -> Outcome {
     let again = again.view;
     let is_same =
         again.observations == word.observations && again.found_up == word.found_up && again.neighbours == word.neighbours;
-    assert!(!too_long.is_empty() || is_same, "it reads as another word");
+    assert!(!too_long.is_empty() || is_same, "the round trip changed the node state");
     match heard.junk {
         None => Outcome::Taken,
         Some(key) => refused(&key),
     }
 }
 
-/// The entry with which a word is signed.
+/// The signature entry of a node state.
 fn signature() -> Target {
     const ENTRY: (&str, &str) = ("rev", "7");
     let (key, origin) = (NodeKey::generate(), Origin { cluster_id: "blue", node: NodeId(3), generation: 1 });

@@ -1,4 +1,4 @@
-//! Certificates, requests for them, keys in PEM files, signatures.
+//! Fuzz targets for certificates, signing requests, PEM keys and signatures.
 
 use super::{Outcome, Target, refused, sample};
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
 };
 use std::time::Duration;
 
-/// Longest file that is read, see `link::io::files`.
+/// The size limit for key and certificate files.
 const MAX_FILE_BYTES: usize = 1 << 20;
 const NOW: Duration = Duration::from_secs(1_800_000_000);
 
@@ -23,7 +23,7 @@ pub fn targets() -> Vec<Target> {
     let request = authority::request(&key);
     let (name, roles) = (sample::name("d1"), sample::roles());
     let subject = NodeSubject { cluster_id: cluster, name: &name, id: NodeId(3), roles: &roles };
-    let signed = ca.sign_node(&request, &subject, NOW).expect("the request is right");
+    let signed = ca.sign_node(&request, &subject, NOW).expect("the request is valid");
     let der = signed.der.clone();
     let chain = pem::encode(pem::CERTIFICATE, &[der.clone(), ca.certificate().to_vec()]).to_vec();
     let key_file = pem::encode(pem::PRIVATE_KEY, &[key.pkcs8()]).to_vec();

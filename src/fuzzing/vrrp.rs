@@ -1,4 +1,4 @@
-//! Advertisements of other routers, which are read before anybody looks whether they are signed.
+//! Fuzz targets for VRRP advertisements, which are parsed before their signature is checked.
 
 use super::{Outcome, Target};
 use crate::{
@@ -13,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-/// As the guard takes them at most.
+/// The guard's receive limit.
 const MAX_BYTES: usize = 4200;
 
 pub fn targets() -> Vec<Target> {
@@ -23,7 +23,7 @@ pub fn targets() -> Vec<Target> {
     ]
 }
 
-/// What is understood can be written, and reads the same again. If it is signed, that is looked at.
+/// Checks that a valid advertisement round-trips, and verifies its signature if it has one.
 fn again(bytes: &[u8], source: IpAddr, destination: IpAddr) -> Outcome {
     let read = decode(bytes, source, destination);
     if let Ok(advertisement) = &read {

@@ -1,4 +1,4 @@
-//! Reads the fixtures of released versions, and compares recorded JSON with today's.
+//! Reads the fixtures of released versions, and compares recorded JSON with current output.
 
 use serde_json::Value;
 use std::{
@@ -27,7 +27,6 @@ pub fn read(path: &Path) -> Vec<u8> {
     if is_compressed(path) { zstd::decode_all(&bytes[..]).expect("a zstd file") } else { bytes }
 }
 
-/// The same as text.
 pub fn text(path: &Path) -> String {
     String::from_utf8(read(path)).expect("a text file")
 }
@@ -67,7 +66,7 @@ pub struct Exchange {
 pub fn recordings(release: &Path) -> Vec<Recording> {
     let recording = |line: &str| {
         let mut command: Value = serde_json::from_str(line).expect("a line of JSON");
-        let [requests, responses] = ["requests", "responses"].map(|key| http_messages(command[key].as_str().expect("a text")));
+        let [requests, responses] = ["requests", "responses"].map(|key| http_messages(command[key].as_str().expect("a string")));
         assert_eq!(requests.len(), responses.len());
         let exchanges = requests.into_iter().zip(responses).map(|((request, request_body), (status, body))| Exchange {
             request: request.trim_end_matches(" HTTP/1.1").to_owned(),
@@ -112,8 +111,8 @@ fn with_known_changes(text: &str) -> String {
     json.to_string()
 }
 
-/// The places where `today` lacks something of `recorded`. It may have more fields. `is_same`
-/// compares two values that are neither both objects nor both arrays.
+/// Lists where `current` lacks something that `recorded` has. Extra fields are allowed. `is_same`
+/// compares leaf values.
 pub fn losses(place: &str, recorded: &Value, today: &Value, is_same: fn(&Value, &Value) -> bool) -> Vec<String> {
     match (recorded, today) {
         (Value::Object(recorded), Value::Object(today)) => {
@@ -133,7 +132,7 @@ pub fn losses(place: &str, recorded: &Value, today: &Value, is_same: fn(&Value, 
     }
 }
 
-/// Fails with all problems that were found in a release.
+/// Fails with the list of problems found in a release, if any.
 #[track_caller]
 pub fn assert_none(release: &Path, mut problems: Vec<String>) {
     problems.sort();

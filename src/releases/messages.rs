@@ -1,4 +1,4 @@
-//! Every kind of message between nodes: samples to record, and a decoder to check recorded ones.
+//! Every kind of inter-node message: samples to record, and a decoder to check recorded ones.
 //!
 //! `scripts/record-release` compiles this module into the released source and calls [`record`].
 
@@ -126,7 +126,7 @@ fn exact(name: &str, samples: Vec<Vec<u8>>) -> Kind {
     let ours = samples.clone();
     let decode = move |bytes: &[u8]| match ours.iter().any(|sample| sample == bytes) {
         true => Ok(Value::Null),
-        false => Err("this build makes other bytes from the same input".to_owned()),
+        false => Err("this build produces different bytes from the same input".to_owned()),
     };
     Kind { name: name.to_owned(), samples, decode: Box::new(decode) }
 }

@@ -1,4 +1,5 @@
-//! Tests that hold this build to the fixtures in `cluster-tests/releases/`; see docs/releases.md.
+//! Compatibility tests against the fixtures in `cluster-tests/releases/`
+//! (docs/internals/compatibility.md).
 
 mod fixtures;
 mod messages;

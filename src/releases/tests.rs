@@ -1,4 +1,4 @@
-//! The checks of messages and of the JSON comparison. The modules below check the other fixtures.
+//! Checks recorded messages and the JSON comparison. The submodules check the other fixtures.
 
 mod backups;
 mod interface;

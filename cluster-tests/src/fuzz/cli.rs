@@ -1,4 +1,5 @@
-//! `lvs-fuzz`: hunts on many parsers, one after the other, each in a process of its own; tells what it found and how to see it again.
+//! `lvs-fuzz`: fuzzes each target in turn in a child process, and reports how to reproduce
+//! failures.
 
 use super::hunt::{Find, Trail, hunt, try_one};
 use anyhow::{Context, Result, bail};
@@ -17,46 +18,45 @@ use std::{
     time::Duration,
 };
 
-/// Memory of a hunt's process: what asks for more dies, and is found that way.
+/// The address space limit of a child. Exceeding it kills the child, which counts as a failure.
 const MEMORY_BYTES: u64 = 4 << 30;
-/// A hunt that is so far beyond its time hangs.
+/// A child that overruns its time by this much is considered hung.
 const GRACE_S: u64 = 20;
-/// How much longer a hunt takes when every input is noted first.
+/// The slowdown from writing every input to the trace file.
 const TRACED: u64 = 20;
 
-/// Throws changed inputs at the parsers of lvs-agent.
+/// Fuzz the parsers of lvs-agent with mutated inputs.
 #[derive(Parser, Debug)]
 #[command(name = "lvs-fuzz")]
 struct Args {
-    /// Which parsers; all, if none is named.
+    /// Targets to fuzz [default: all].
     targets: Vec<String>,
-    /// Seconds for all of them together.
+    /// Total time for all targets, in seconds.
     #[arg(long, default_value_t = 60)]
     seconds: u64,
-    /// Where chance begins; the same seed tries the same inputs.
+    /// Random seed. The same seed tries the same inputs.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Folder with a folder of inputs for each parser, all tried first.
+    /// Directory with one subdirectory of saved inputs per target, which are tried first.
     #[arg(long)]
     regressions: Option<PathBuf>,
-    /// Where inputs are put that break a promise.
+    /// Directory for failing inputs.
     #[arg(long, default_value = ".")]
     out: PathBuf,
-    /// Lists the parsers.
+    /// List the targets.
     #[arg(long)]
     list: bool,
-    /// Tries this input on the one parser that is named.
+    /// Run the named target on this one input.
     #[arg(long)]
     replay: Option<PathBuf>,
-    /// One hunt, in this process.
+    /// Fuzz one target in this process.
     #[arg(long, hide = true)]
     one: bool,
-    /// Notes every input in this file before it is tried.
+    /// Write every input to this file before trying it.
     #[arg(long, hide = true)]
     trace: Option<PathBuf>,
 }
 
-/// Parses the arguments and does what they ask.
 pub fn main() -> ExitCode {
     let args = Args::parse();
     match run(&args) {
@@ -73,17 +73,17 @@ fn say(text: &str) {
     crate::lab::report::line(text);
 }
 
-/// Whether every promise was kept.
+/// Returns true if no target failed.
 fn run(args: &Args) -> Result<bool> {
     let mut wanted = targets();
     if let Some(unknown) = args.targets.iter().find(|name| !wanted.iter().any(|target| target.name == **name)) {
-        bail!("no target {unknown} (--list names them)");
+        bail!("no target {unknown} (see --list)");
     }
     wanted.retain(|target| args.targets.is_empty() || args.targets.iter().any(|name| name == target.name));
     match (&args.replay, &wanted[..]) {
         _ if args.list => wanted.iter().for_each(|target| say(target.name)),
         (Some(file), [target]) => return replay(target, file),
-        (Some(_), _) => bail!("--replay wants one target"),
+        (Some(_), _) => bail!("--replay needs exactly one target"),
         (None, [target]) if args.one => return one(args, target),
         (None, _) => return all(args, &wanted),
     }
@@ -105,12 +105,12 @@ fn replay(target: &Target, file: &Path) -> Result<bool> {
     })
 }
 
-/// One hunt. What it finds it writes down.
+/// Fuzzes one target, and saves a failing input.
 fn one(args: &Args, target: &Target) -> Result<bool> {
     let seconds = args.seconds.saturating_mul(if args.trace.is_some() { TRACED } else { 1 });
     setrlimit(Resource::Cpu, Rlimit { current: Some(seconds + GRACE_S), maximum: None })?;
     setrlimit(Resource::As, Rlimit { current: Some(MEMORY_BYTES), maximum: None })?;
-    // A panic is told with its input; its words alone would come once for every one.
+    // Panics are reported together with their input, so silence the default hook.
     std::panic::set_hook(Box::new(|_| ()));
     let trace = RefCell::new(args.trace.as_ref().map(File::create).transpose()?);
     let note = |input: &[u8]| {
@@ -126,13 +126,14 @@ fn one(args: &Args, target: &Target) -> Result<bool> {
             return told(args, target, &find);
         }
     }
-    // The clock decides when to end, never what is tried. Looked at seldom: it costs as much as a small input.
+    // The clock only decides when to stop, never what is tried. Reading it costs as much as a small
+    // input.
     let begun = BootClock.now();
     let limit = Duration::from_secs(seconds);
     match hunt(target, seed_of(args.seed, target.name), |tried| tried % 64 == 0 && BootClock.now() - begun >= limit, note) {
         Ok(Trail { tried, taken, answers, peak_bytes }) => {
             say(&format!(
-                "ok   {:26} {tried:>9} inputs, {taken:>8} taken, {answers:>4} answers, peak {peak_bytes} bytes",
+                "ok   {:26} {tried:>9} inputs, {taken:>8} accepted, {answers:>4} distinct outcomes, peak {peak_bytes} bytes",
                 target.name
             ));
             Ok(true)
@@ -141,7 +142,7 @@ fn one(args: &Args, target: &Target) -> Result<bool> {
     }
 }
 
-/// Each parser has luck of its own, whichever others are asked for.
+/// Derives a per-target seed, independent of which other targets run.
 fn seed_of(seed: u64, name: &str) -> u64 {
     name.bytes().fold(seed, |seed, byte| seed.wrapping_mul(0x0100_0000_01b3) ^ u64::from(byte))
 }
@@ -156,26 +157,25 @@ fn regressions(args: &Args, target: &Target) -> Result<Vec<Vec<u8>>> {
 
 fn told(args: &Args, target: &Target, find: &Find) -> Result<bool> {
     let file = args.out.join(format!("{}-{}", target.name, seed_of(args.seed, &find.what)));
-    fs::create_dir_all(&args.out).and_then(|()| fs::write(&file, &find.input)).context("write the input down")?;
+    fs::create_dir_all(&args.out).and_then(|()| fs::write(&file, &find.input)).context("save the failing input")?;
     say(&format!("FIND {}: {}", target.name, find.what));
-    say(&format!("     again: scripts/fuzz {} --replay {}", target.name, file.display()));
+    say(&format!("     reproduce: scripts/fuzz {} --replay {}", target.name, file.display()));
     Ok(false)
 }
 
-/// All hunts, one after the other.
 fn all(args: &Args, wanted: &[Target]) -> Result<bool> {
     let share = args.seconds / wanted.len().max(1) as u64;
     let mut kept = true;
     for target in wanted {
-        let status = child(args, target, share.max(1), None).status().context("start a hunt")?;
+        let status = child(args, target, share.max(1), None).status().context("start the fuzzer")?;
         kept &= status.success();
-        // 0, 1 and 2 are its own words; anything else is its death.
+        // The child exits with 0, 1 or 2. Anything else is a crash.
         if !matches!(status.code(), Some(0..=2)) {
             fs::create_dir_all(&args.out)?;
             let file = args.out.join(format!("{}-fatal-{}", target.name, args.seed));
-            say(&format!("FIND {}: the process ended with {status}; trying again with every input noted", target.name));
-            let again = child(args, target, share.max(1), Some(&file)).status().context("start a hunt")?;
-            say(&format!("     ended with {again}; again: scripts/fuzz {} --replay {}", target.name, file.display()));
+            say(&format!("FIND {}: the process ended with {status}; rerunning with every input traced", target.name));
+            let again = child(args, target, share.max(1), Some(&file)).status().context("start the fuzzer")?;
+            say(&format!("     ended with {again}; reproduce: scripts/fuzz {} --replay {}", target.name, file.display()));
         }
     }
     Ok(kept)

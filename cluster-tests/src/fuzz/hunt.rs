@@ -1,4 +1,4 @@
-//! Tries inputs on one parser until the time is over, or a promise is broken.
+//! The fuzzing loop for one target.
 
 use super::{meter, mutate::mutate};
 use crate::sim::dice::Dice;
@@ -10,36 +10,31 @@ use std::{
     time::Duration,
 };
 
-/// An input that the parser is to be done with: this processor time, and so much for each KiB.
+/// The CPU time allowed per input: a constant, plus an amount per KiB.
 const TIME: (Duration, Duration) = (Duration::from_millis(200), Duration::from_millis(1));
-/// Inputs that are kept because they were answered in a new way.
+/// Maximum corpus size. An input is kept if it produces a new outcome.
 const MAX_KEPT: usize = 500;
-/// Longer ones are seldom better, and slower.
+/// Longer inputs are slower and rarely better.
 const MAX_KEPT_BYTES: usize = 64 << 10;
 
-/// How far a hunt went.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Trail {
-    /// Inputs tried.
     pub tried: u64,
-    /// Of them taken for a value.
+    /// Inputs that parsed successfully.
     pub taken: u64,
-    /// Different answers.
+    /// Distinct outcomes.
     pub answers: usize,
-    /// Most memory that one took, in bytes.
     pub peak_bytes: usize,
 }
 
-/// A broken promise.
+/// A failing input.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Find {
-    /// What happened.
     pub what: String,
-    /// With what.
     pub input: Vec<u8>,
 }
 
-/// Hands one input to the parser and checks what it does with it.
+/// Runs the parser on one input, and checks for panics and excessive memory or time.
 pub fn try_one(target: &Target, input: &[u8], trail: &mut Trail) -> Result<Outcome, Find> {
     let found = |what: String| Find { what, input: input.to_vec() };
     let begun = processor_time();
@@ -60,7 +55,8 @@ pub fn try_one(target: &Target, input: &[u8], trail: &mut Trail) -> Result<Outco
     Ok(outcome)
 }
 
-/// Hunts until `over`. `before` is told every input before it is tried, so that one that kills the process is known.
+/// Fuzzes until `over` returns true. `before` sees each input first, so that a fatal one can be
+/// recovered.
 pub fn hunt(target: &Target, seed: u64, over: impl Fn(u64) -> bool, before: impl Fn(&[u8])) -> Result<Trail, Find> {
     let (mut dice, mut trail) = (Dice::new(seed), Trail::default());
     let (mut kept, mut answers) = (target.seeds.clone(), BTreeSet::new());
@@ -69,7 +65,7 @@ pub fn hunt(target: &Target, seed: u64, over: impl Fn(u64) -> bool, before: impl
         try_one(target, seed, &mut trail)?;
     }
     while !over(trail.tried) {
-        // Seeds as often as all others: what was kept is mostly refused early.
+        // Pick seeds half of the time, since most other corpus entries are rejected early.
         let among = |dice: &mut Dice| if dice.chance(500) { target.seeds.len() } else { kept.len() };
         let pick = |dice: &mut Dice| {
             let among = among(dice) as u64;
@@ -87,7 +83,8 @@ pub fn hunt(target: &Target, seed: u64, over: impl Fn(u64) -> bool, before: impl
     Ok(trail)
 }
 
-/// Two inputs that are answered alike are alike: the words without what is quoted from the input; for a value, roughly how long it was.
+/// Classifies an outcome: by the error text without quoted input, or by the rough length of an
+/// accepted input.
 fn answer(outcome: &Outcome, length: usize) -> String {
     match outcome {
         Outcome::Taken => format!("taken {}", length.checked_ilog2().unwrap_or(0)),
@@ -98,7 +95,7 @@ fn answer(outcome: &Outcome, length: usize) -> String {
     }
 }
 
-/// Of this thread: other programs on the machine do not count.
+/// The CPU time of this thread, which other load does not affect.
 fn processor_time() -> Duration {
     let time = clock_gettime(ClockId::ThreadCPUTime);
     Duration::new(time.tv_sec.unsigned_abs(), u32::try_from(time.tv_nsec).unwrap_or(0))
@@ -106,7 +103,7 @@ fn processor_time() -> Duration {
 
 fn words(panic: &(dyn std::any::Any + Send)) -> &str {
     let text = panic.downcast_ref::<&str>().copied();
-    text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("without words")
+    text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("no message")
 }
 
 #[cfg(test)]
@@ -118,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn a_panic_that_one_byte_in_a_certain_place_brings_about_is_found_and_found_again() {
+    fn panic_is_found_reproducibly() {
         let careless = || {
             target(|bytes| match bytes {
                 [b'h', b'e', 7, ..] => panic!("seven"),
@@ -131,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_parser_is_found() {
+    fn slow_parser_is_found() {
         let slow = target(|_| {
             let begun = processor_time();
             while processor_time() - begun < 2 * TIME.0 {}

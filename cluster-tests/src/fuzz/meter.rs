@@ -1,4 +1,4 @@
-//! An allocator that knows how much memory is in use, and how much was at most.
+//! An allocator that tracks current and peak memory use.
 
 use std::{
     alloc::{GlobalAlloc, Layout, System},
@@ -8,7 +8,7 @@ use std::{
 static USED: AtomicUsize = AtomicUsize::new(0);
 static PEAK: AtomicUsize = AtomicUsize::new(0);
 
-/// The system's allocator, counted. To be a program's `#[global_allocator]`.
+/// Wraps the system allocator. Install it as the `#[global_allocator]`.
 pub struct Meter;
 
 fn took(bytes: usize) {
@@ -16,11 +16,11 @@ fn took(bytes: usize) {
     PEAK.fetch_max(used, Ordering::Relaxed);
 }
 
-// SAFETY: hands every call to the system's allocator; counting touches nothing of what it gives.
+// SAFETY: every call is forwarded to the system allocator, and counting never touches the memory.
 unsafe impl GlobalAlloc for Meter {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         took(layout.size());
-        // SAFETY: the caller keeps the contract of `GlobalAlloc`, which is the same.
+        // SAFETY: the caller upholds the `GlobalAlloc` contract.
         unsafe { System.alloc(layout) }
     }
 
@@ -37,7 +37,7 @@ unsafe impl GlobalAlloc for Meter {
     }
 
     unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        // Both are there while one is copied to the other.
+        // Both blocks exist during the copy.
         took(size);
         USED.fetch_sub(layout.size(), Ordering::Relaxed);
         // SAFETY: as above.
@@ -45,7 +45,7 @@ unsafe impl GlobalAlloc for Meter {
     }
 }
 
-/// The most that `act` had in use at a time, beyond what was in use before. Only with [`Meter`] in force, and without other threads.
+/// The peak memory of `act` above the starting level. Requires [`Meter`] and a single thread.
 pub fn peak_of<T>(act: impl FnOnce() -> T) -> (T, usize) {
     let before = USED.load(Ordering::Relaxed);
     PEAK.store(before, Ordering::Relaxed);

@@ -1,7 +1,7 @@
-//! Fuzzing of every parser that faces the network or the disk, without a compiler's help: seeds that the code itself writes, changed blindly.
+//! A blind mutation fuzzer for every parser that reads from the network or the disk. It needs no
+//! compiler instrumentation, and starts from seeds that the real encoders produce.
 //!
-//! `lvs_agent::fuzzing` has the parsers; `mutate` changes inputs, `hunt` tries them on one parser, `meter` counts what they allocate, `cli` has many
-//! hunts done in processes of their own, so that whatever kills one is found out and can be done again.
+//! Each target runs in its own process, so that crashes are detected and can be reproduced.
 
 pub mod cli;
 mod hunt;

@@ -1,8 +1,8 @@
-//! Changes inputs without knowing what they are (pure).
+//! Format-agnostic input mutations.
 
 use crate::sim::dice::Dice;
 
-/// Numbers at which lengths and counts go wrong.
+/// Boundary values for lengths and counts.
 const EDGES: [u64; 14] = [
     0,
     1,
@@ -19,7 +19,7 @@ const EDGES: [u64; 14] = [
     0xffff_ffff_ffff_fffe,
     0xffff_ffff_ffff_ffff,
 ];
-/// Texts at which parsers of text go wrong.
+/// Tokens that tend to break text parsers.
 const WORDS: [&[u8]; 16] = [
     b"\"",
     b"[",
@@ -39,10 +39,11 @@ const WORDS: [&[u8]; 16] = [
     b"\xe2\x80\xae",
 ];
 
-/// `input` after a few changes; `other` is what it may be crossed with. At most `max_bytes` long.
+/// Applies a few mutations to `input`, possibly splicing it with `other`. The result is at most
+/// `max_bytes` long.
 pub fn mutate(input: &[u8], other: &[u8], max_bytes: usize, dice: &mut Dice) -> Vec<u8> {
     let mut bytes = input.to_vec();
-    // Mostly one change, so that most of the input stays good and what lies behind it is reached.
+    // Usually one mutation, so that most of the input stays valid and deeper code is reached.
     for _ in 0..=dice.below(4).saturating_mul(dice.below(3)) {
         change(&mut bytes, other, dice);
     }
@@ -71,13 +72,13 @@ fn change(bytes: &mut Vec<u8>, other: &[u8], dice: &mut Dice) {
             bytes.splice(at..at, word.iter().copied());
         }
         9 => {
-            // A part of itself again, sometimes very often.
+            // Repeat a slice, sometimes many times.
             let end = (at + 1 + place(64, dice)).min(bytes.len());
             let times = if dice.chance(50) { 1000 } else { 1 + dice.below(4) as usize };
             let piece = bytes[at.min(end)..end].repeat(times);
             bytes.splice(end..end, piece);
         }
-        // The beginning of one and the end of another.
+        // Splice the start of one input to the end of another.
         10 => {
             let from = place(other.len() + 1, dice);
             bytes.truncate(at);
@@ -95,7 +96,7 @@ fn byte(dice: &mut Dice) -> u8 {
     dice.below(256) as u8
 }
 
-/// Puts a number that is at an edge, in any width and either order, over what is there, or before it as bincode writes it.
+/// Writes a boundary value at `at`, in a random width and byte order or as a bincode varint.
 fn number(bytes: &mut Vec<u8>, at: usize, dice: &mut Dice) {
     let edge = dice.pick(&EDGES).unwrap_or_default().wrapping_add(dice.below(3)).wrapping_sub(1);
     let width = 1 << dice.below(4);
@@ -117,7 +118,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_same_seed_makes_the_same_inputs_and_another_seed_others() {
+    fn mutations_depend_only_on_the_seed() {
         let made = |seed| {
             let mut dice = Dice::new(seed);
             (0..1000).map(|_| mutate(b"hello world", b"another", 100, &mut dice)).collect::<Vec<_>>()
@@ -127,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_ever_longer_than_allowed_and_nothing_too_short_to_be_changed() {
+    fn mutations_respect_the_length_limit() {
         let mut dice = Dice::new(7);
         for round in 0..100_000 {
             let input: &[u8] = if round % 3 == 0 { b"" } else { b"0123456789" };

@@ -1,4 +1,4 @@
-//! What goes wrong, and how the membership changes meanwhile. All by chance.
+//! Random faults and Raft activity.
 
 use super::{TTL, world::Event, world::World};
 use lvs_agent::{
@@ -8,14 +8,14 @@ use lvs_agent::{
 };
 use std::{collections::BTreeSet, time::Duration};
 
-/// How many voters a membership has at least and at most. Two directors vote alone while they
-/// replace the real server beside them.
+/// The range of voter counts. Two directors vote alone while they replace a real server as the
+/// third voter.
 const VOTERS: std::ops::RangeInclusive<usize> = 2..=5;
-/// It takes three voters to outvote one that lies: one of two can keep a candidate from any lease.
+/// Outvoting a liar takes three voters. With two, it can block every lease.
 const VOTERS_WITH_A_LIAR: usize = 3;
 
 impl World {
-    /// One thing goes wrong, or is put right.
+    /// Injects or heals one fault.
     pub fn mishap(&mut self) {
         let count = self.nodes.len();
         let node = self.any_node();
@@ -64,7 +64,7 @@ impl World {
         }
     }
 
-    /// Half of all mishaps would miss the one node that matters.
+    /// Targets the holder, which random faults would often miss.
     fn befall(&mut self, holder: usize) {
         let time = self.some_time();
         match self.dice.below(3) {
@@ -97,7 +97,7 @@ impl World {
         self.dice.below(longest)
     }
 
-    /// A node that was to let go for good returns, or its guard ends and another starts.
+    /// Ends a retirement: the node either returns, or its guard exits and restarts.
     fn come_back(&mut self, node: usize, later: u64) {
         let returns = self.dice.chance(400);
         let Some(guard) = self.nodes[node].guard.as_mut() else { return };
@@ -121,7 +121,7 @@ impl World {
 
     fn change_pace(&mut self, node: usize) {
         let ttl = self.dice.pick(&[TTL, TTL, TTL / 2, TTL / 5]).unwrap_or(TTL);
-        // No reserve of so short a lease is enough for a kernel that takes its time.
+        // The reserve of such a short lease cannot cover a slow kernel.
         if self.nodes[node].kernel.pace > 0 {
             return;
         }
@@ -130,7 +130,7 @@ impl World {
         }
     }
 
-    /// One thing happens in Raft: an election, a leader reaching a follower, a change proposed.
+    /// Performs one Raft action: an election, a replication or a membership proposal.
     pub fn raft_work(&mut self) {
         let leaders = self.log.leaders();
         let leader = self.dice.pick(&leaders);
@@ -156,7 +156,7 @@ impl World {
         }
     }
 
-    /// `candidate` stands for election among all it can reach.
+    /// Runs an election among the nodes that `candidate` can reach.
     pub fn election(&mut self, candidate: usize) -> bool {
         if !self.nodes[candidate].has_worker() || self.deaf.contains(&candidate) {
             return false;
@@ -170,7 +170,7 @@ impl World {
         self.election_among(candidate, &reachable)
     }
 
-    /// `candidate` stands for election among these.
+    /// Runs an election among `reachable`.
     pub fn election_among(&mut self, candidate: usize, reachable: &[usize]) -> bool {
         let local_now = self.nodes[candidate].clock.local(self.now);
         let won = self.log.elect(candidate, reachable, local_now);
@@ -187,14 +187,14 @@ impl World {
         (0..self.nodes.len()).filter(|other| *other != node).filter(connected).collect()
     }
 
-    /// `leader` wants `target` to be the voters. Says whether it has proposed something.
+    /// Proposes `target` as the voter set. Returns false if the leader may not propose yet.
     pub fn propose(&mut self, leader: usize, target: &BTreeSet<NodeId>) -> bool {
         let local_now = self.nodes[leader].clock.local(self.now);
         let Some(entries) = self.log.with_change(leader, target, local_now) else { return false };
         self.append(leader, entries)
     }
 
-    /// The leader stores an entry of its own.
+    /// Stores the leader's own new entry.
     fn append(&mut self, leader: usize, entries: Vec<super::log::Entry>) -> bool {
         let count = entries.len();
         let stored = self.store(leader, entries);
@@ -205,7 +205,7 @@ impl World {
         stored
     }
 
-    /// `leader` sends `follower` its log up to `sent` entries; the answer may be lost.
+    /// Sends `follower` the first `sent` entries of the leader's log. The response may be lost.
     pub fn replicate(&mut self, leader: usize, follower: usize, sent: usize) {
         let hears = self.nodes[follower].has_worker() && !self.deaf.contains(&follower) && !self.deaf.contains(&leader);
         let reachable = hears && self.network.connected(leader, follower);
@@ -223,7 +223,7 @@ impl World {
         self.log.heard_commit(leader, follower);
     }
 
-    /// Another voter set: one node more or less, or, without that rule, up to three.
+    /// A voter set that differs by one node, or by up to three if that rule is off.
     fn wanted_voters(&mut self, leader: usize) -> BTreeSet<NodeId> {
         let mut wanted = self.log.effective(leader).voters.last().cloned().unwrap_or_default();
         let flips = if self.options.log.one_at_a_time { 1 } else { self.dice.between(1, 3) };

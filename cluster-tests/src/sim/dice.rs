@@ -1,11 +1,12 @@
-//! Chance that repeats itself: the same seed gives the same throws on every machine and with every version of every crate.
+//! A seeded random number generator whose output does not depend on the platform or on crate
+//! versions.
 
-/// A generator after Vigna's splitmix64.
+/// Vigna's splitmix64.
 #[derive(Clone, Debug)]
 pub struct Dice(u64);
 
 impl Dice {
-    /// Seeds that follow each other give unrelated throws.
+    /// Consecutive seeds give unrelated sequences.
     pub fn new(seed: u64) -> Self {
         Self(seed.wrapping_mul(0xD129_0D3F_3A4C_95B7) ^ 0x5851_F42D_4C95_7F2D)
     }
@@ -18,28 +19,26 @@ impl Dice {
         z ^ (z >> 31)
     }
 
-    /// One of `0..below`; 0 if `below` is 0.
+    /// A number in `0..below`; 0 if `below` is 0.
     pub fn below(&mut self, below: u64) -> u64 {
         if below == 0 { 0 } else { self.next() % below }
     }
 
-    /// One of `low..=high`.
+    /// A number in `low..=high`.
     pub fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.below(high.saturating_sub(low) + 1)
     }
 
-    /// True in so many of a thousand throws.
+    /// Returns true with probability `per_mille / 1000`.
     pub fn chance(&mut self, per_mille: u64) -> bool {
         self.below(1000) < per_mille
     }
 
-    /// One of `items`.
     pub fn pick<T: Copy>(&mut self, items: &[T]) -> Option<T> {
         let at = usize::try_from(self.below(items.len() as u64)).ok()?;
         items.get(at).copied()
     }
 
-    /// In another order.
     pub fn shuffle<T>(&mut self, items: &mut [T]) {
         for last in (1..items.len()).rev() {
             let other = self.below(last as u64 + 1) as usize;

@@ -1,5 +1,6 @@
-//! The simulated guard's loop: deadlines first, then what the kernel has done, then what comes in, one event a turn; and what `src/guard/executor.rs` and its
-//! threads do for it. The loop goes on while the kernel is at work, however long that takes.
+//! The simulated guard's event loop and kernel executor. Each turn handles one event: deadlines
+//! first, then kernel results, then input. The loop keeps running while a kernel request is
+//! pending.
 
 use super::{
     Nanos, TTL,
@@ -18,19 +19,19 @@ use std::{
     time::Duration,
 };
 
-/// What a kernel takes at most for one thing, mostly.
+/// The usual maximum duration of a kernel request.
 const QUICK: Nanos = TTL / 300;
-/// …now and then: longer than the time that holders keep free for it.
+/// An occasional slow request, which exceeds the holder's reserve.
 const SLOW: Nanos = TTL / 10;
-/// …and while something else has its lock: longer than a lease.
+/// A request blocked on a kernel lock, which outlasts a lease.
 const HUNG: Nanos = 4 * TTL;
-/// The kernel may take an address off so long before its lifetime ends.
+/// The kernel may expire an address this much before its lifetime ends.
 const EARLY: Nanos = 20_000_000;
-/// A loop that turns more often without waiting never rests.
+/// More turns than this without blocking indicate a busy loop.
 const MOST_TURNS: usize = 100_000;
 
 impl World {
-    /// Lets the guard of `node` work until it has to wait.
+    /// Runs the guard of `node` until it blocks.
     pub(super) fn go_on(&mut self, node: usize) {
         for _ in 0..MOST_TURNS {
             self.ask_kernel(node);
@@ -42,7 +43,7 @@ impl World {
             let Some(event) = next else { return self.set_alarm(node) };
             self.step(node, event);
         }
-        panic!("the guard of node {node} never rests");
+        panic!("the guard of node {node} is in a busy loop");
     }
 
     fn step(&mut self, node: usize, event: LeaseEvent) {
@@ -57,7 +58,8 @@ impl World {
     fn perform(&mut self, node: usize, effect: Effect) {
         match &effect {
             Effect::Send { to, message } => self.speak(node, who_listens_at(*to), message.clone()),
-            // Beyond what delays installations and hand-overs, the fence is below what is looked at here: no node has a VIP because of it.
+            // The fence is modelled only as a delay of installs and handovers, since it never gives
+            // a node a VIP.
             Effect::Announce { .. } | Effect::Extend { .. } | Effect::Probe { .. } | Effect::Advertise { .. } => {}
             Effect::Install { group, places, kept, .. } => {
                 let (group, after) = (group.clone(), if places.is_subset(kept) { 0 } else { self.change_fence(node) });
@@ -84,7 +86,7 @@ impl World {
         }
     }
 
-    /// Returns the change that makes it.
+    /// Starts a fence update and returns its sequence number.
     fn change_fence(&mut self, node: usize) -> u64 {
         let (takes, slowly) = self.kernel_takes();
         let now = self.now;
@@ -93,7 +95,7 @@ impl World {
         let (change, made_at) = (guard.fence.0 + 1, guard.fence.1.max(now) + takes);
         guard.fence = (change, made_at);
         if slowly {
-            // Until then an address may wait for the group that is to have it next.
+            // Until then an address may be waiting for the group that gets it next.
             guard.steady_since = guard.steady_since.max(state.clock.now(made_at));
         }
         let incarnation = guard.incarnation;
@@ -114,7 +116,7 @@ impl World {
         self.go_on(node);
     }
 
-    /// How long the kernel takes for one thing, and whether that is longer than anybody reckons with.
+    /// A random request duration, and whether it exceeds what the guard allows for.
     fn kernel_takes(&mut self) -> (Nanos, bool) {
         let (hangs, slowly) = (self.options.kernel_failures && self.dice.chance(4), self.dice.chance(20));
         let longest = if hangs {
@@ -127,7 +129,7 @@ impl World {
         (self.dice.below(longest), hangs || slowly)
     }
 
-    /// The guard's thread asks for the next thing, if it does not wait for the last one, nor is stopped.
+    /// Starts the next kernel request, unless one is pending or the guard is paused.
     fn ask_kernel(&mut self, node: usize) {
         let now = self.nodes[node].clock.now(self.now);
         let Some(guard) = self.nodes[node].guard.as_mut().filter(|guard| !guard.paused && guard.doing.is_none()) else { return };
@@ -160,12 +162,12 @@ impl World {
         self.send(node, to, message);
     }
 
-    /// The kernel has done what it was asked to, or refuses, whether the guard is stopped or not.
+    /// Completes the pending kernel request, even if the guard is paused.
     pub(super) fn kernel_done(&mut self, node: usize, incarnation: u64) {
         let now = self.nodes[node].clock.now(self.now);
         let Some(guard) = self.nodes[node].guard.as_mut().filter(|guard| guard.incarnation == incarnation) else { return };
         let Some(doing) = guard.doing.take() else { return };
-        // What the kernel had begun to put on when its lease was over comes to the interface all the same.
+        // An install that began before the lease expired still takes effect.
         let is_late = matches!(doing.effect, Effect::Install { until, .. } if now >= until);
         if doing.slowly || is_late {
             guard.steady_since = guard.steady_since.max(now);
@@ -186,7 +188,7 @@ impl World {
         self.go_on(node);
     }
 
-    /// The guard ends while the kernel is at work: what it was asked to do may be done all the same.
+    /// A request that is pending when the guard dies may still take effect.
     pub(super) fn done_for_the_dead(&mut self, node: usize) {
         let doing = self.nodes[node].guard.as_mut().and_then(|guard| guard.doing.take());
         if let Some(doing) = doing.filter(|_| self.dice.chance(500))
@@ -207,7 +209,7 @@ impl World {
         let Effect::Install { until, .. } = doing.effect else { return LeaseEvent::Tick };
         let lasts_for = lifetime(until - doing.begun);
         let fails = self.options.kernel_failures && self.dice.chance(2);
-        // Each address is asked for by itself, and none after the end of the lease.
+        // Addresses are added one at a time, and none after the lease has expired.
         let lapses = self.nodes[node].clock.now(self.now) >= until;
         let done = if fails || lapses { self.dice.below(places.len() as u64 + 1) as usize } else { places.len() };
         for (_, address) in places.iter().take(done) {
@@ -235,7 +237,7 @@ impl World {
         if self.take_off(node, places) { LeaseEvent::Removed(group) } else { LeaseEvent::RemovalFailed(group) }
     }
 
-    /// Tries all; whether all are off.
+    /// Tries to remove every address. Returns true if all were removed.
     pub(super) fn take_off(&mut self, node: usize, places: &BTreeSet<Placement>) -> bool {
         let now = self.nodes[node].clock.now(self.now);
         let mut all = true;

@@ -1,5 +1,6 @@
-//! A seeded simulation of the fallback: the product's `Fallback` of several directors, on two networks (that of the agents, and that of the VIP) whose links come and
-//! go, with clocks that differ. Voters and leases are made up: who reaches a majority may get the one lease.
+//! A deterministic simulation of fallback mode. It runs the real `Fallback` of several directors
+//! with drifting clocks, while the agents' network and the VIP's LAN partition independently. The
+//! lease is abstracted: any director that reaches a majority may win it.
 
 use super::{
     dice::Dice,
@@ -12,20 +13,20 @@ use lvs_agent::{
 };
 use std::{collections::BTreeMap, time::Duration};
 
-/// Real time, in microseconds.
+/// Simulator time in microseconds.
 type Micros = u64;
 
 const TTL: Duration = Duration::from_millis(300);
-/// A step of the simulation.
 const STEP: Micros = 1_000;
-/// What a lease lasts beyond the last renewal, and how often it is asked for.
+/// The lease duration after the last renewal, and the request interval.
 const LEASE: Micros = 280_000;
 const ASKS: Micros = 75_000;
-/// Two machines on one network that both have the VIP, after that network has changed: a renewal's probe, its answer, and the removal.
+/// Maximum time for which two machines on one LAN may both have the VIP after the LAN changes: one
+/// renewal probe, its reply and the removal.
 pub const BOUND: Micros = 85_000;
-/// After so long without a change everything has settled.
+/// Everything must have converged after this long without a change.
 const SETTLED: Micros = 4_000_000;
-/// A director announces what it has taken so long after that (`guard::arp::Burst`).
+/// Offsets of the gratuitous ARP burst after a takeover.
 const ANNOUNCED: [Micros; 6] = [0, 30_000, 100_000, 300_000, 1_000_000, 3_000_000];
 
 const FOREVER: BootInstant = BootInstant::from_boot(Duration::MAX);
@@ -33,24 +34,24 @@ const FOREVER: BootInstant = BootInstant::from_boot(Duration::MAX);
 struct Director {
     fallback: Fallback,
     fitness: Fitness,
-    /// Its clock counts so many millionths more, and began elsewhere.
+    /// Clock drift in parts per million.
     drift: i64,
     offset: u64,
     reaches: bool,
     reached_at: Micros,
-    /// No majority answers it since then, by real time.
+    /// Simulator time since which no majority has responded.
     unanswered: Option<Micros>,
     asks_at: Micros,
     lease_until: Option<Micros>,
-    /// It has the VIP on its interface: since then, and by fallback until then, by its own clock.
+    /// Set while the VIP is configured: since when, and its fallback expiry on the local clock.
     has: Option<(Micros, BootInstant)>,
-    /// What its kernel is to do: at that time, put on until then, or take off.
+    /// Pending kernel requests: at the given time, add the VIP with this expiry, or remove it.
     kernel: Vec<(Micros, Option<BootInstant>)>,
     heard_of: u64,
 }
 
 impl Director {
-    /// A kernel does one thing after the other.
+    /// The kernel handles requests in order.
     fn queue(&mut self, at: Micros, what: Option<BootInstant>) {
         let last = self.kernel.last().map_or(0, |(last, _)| *last);
         self.kernel.push((at.max(last), what));
@@ -62,13 +63,12 @@ enum Arrival {
     Seen(ArpSeen),
 }
 
-/// One run.
 pub struct World {
     now: Micros,
     dice: Dice,
     rules: Rules,
     directors: Vec<Director>,
-    /// Who hears whom on the agents' network, and who is on which part of the VIP's.
+    /// Each director's partition on the agents' network and on the VIP's LAN.
     agents: Vec<usize>,
     segments: Vec<usize>,
     changed: Micros,
@@ -76,12 +76,12 @@ pub struct World {
     agents_changed: Micros,
     under_way: BTreeMap<Micros, Vec<(usize, Arrival)>>,
     both_since: Option<Micros>,
-    /// Times that a director took the VIP by fallback.
+    /// Number of takeovers in fallback mode.
     pub taken: u64,
 }
 
 impl World {
-    /// Directors that all reach the majority.
+    /// Initially every director reaches the majority.
     pub fn new(seed: u64, rules: Rules) -> Self {
         let mut dice = Dice::new(seed);
         let count = dice.between(2, 4) as usize;
@@ -124,7 +124,8 @@ impl World {
         }
     }
 
-    /// Changes that come at chance, mostly shortly after each other, at times after everything has settled; `changes` of them.
+    /// Applies `changes` random changes, mostly in quick succession and sometimes after
+    /// convergence.
     pub fn run(&mut self, changes: u64) -> Result<(), Violation> {
         for _ in 0..changes {
             let pause = if self.dice.chance(400) { SETTLED + 500_000 } else { self.dice.between(1_000, 2_500_000) };
@@ -212,7 +213,7 @@ impl World {
         BootInstant::from_boot(Duration::from_micros(offset + drifted))
     }
 
-    /// Leases are won, renewed and lost.
+    /// Acquires, renews and expires leases.
     fn ask(&mut self) -> Result<(), Violation> {
         for node in 0..self.directors.len() {
             let own = self.clock(node);
@@ -277,7 +278,7 @@ impl World {
             Arrival::Advert { standing: Standing::Leases, .. } if !self.rules.lease => return,
             Arrival::Advert { standing: Standing::FallsBack, .. } if !self.rules.better && holds => return,
             Arrival::Advert { from, standing, fitness } => FallbackEvent::Advert { from: NodeId(from as u64), standing, fitness },
-            // The guard listens to ARP only then.
+            // The guard listens to ARP only in fallback mode.
             Arrival::Seen(_) if !director.fallback.is_active() => return,
             Arrival::Seen(ArpSeen::Claim) if holds && !self.rules.conflict || !holds && !self.rules.probe => return,
             Arrival::Seen(seen) => FallbackEvent::Seen(seen),
@@ -319,7 +320,7 @@ impl World {
                 for other in self.neighbours(node) {
                     let arrives = self.now + self.dice.between(50, 500);
                     self.under_way.entry(arrives).or_default().push((other, Arrival::Seen(ArpSeen::Probe)));
-                    // The kernel answers.
+                    // The kernel replies to the probe.
                     if self.directors[other].has.is_some() {
                         self.under_way.entry(arrives + 300).or_default().push((node, Arrival::Seen(ArpSeen::Claim)));
                     }
@@ -377,7 +378,7 @@ impl World {
             self.both_since = None;
         } else {
             let since = *self.both_since.get_or_insert(self.now);
-            // One that wins a lease does not look who has the VIP.
+            // A lease winner does not probe for another holder first.
             let no_lease = both.iter().any(|(a, b)| !by_lease(*a) && !by_lease(*b));
             if no_lease && self.now > self.segments_changed + BOUND {
                 return Err(Violation::TwoTook);

@@ -1,38 +1,36 @@
-//! Which rules of the fallback the simulation holds, and what it must not find while it holds all of them.
+//! The switchable rules of the fallback simulation, and its invariants.
 
-/// Which rules hold: with one of them off, a violation is to be found.
+/// Switching off any one rule must produce a violation.
 #[derive(Clone, Copy, Debug)]
 pub struct Rules {
-    /// Who is answered while it probes stays out.
+    /// A director whose ARP probe is answered does not take the VIP.
     pub probe: bool,
-    /// A fallback holder yields when it sees by ARP that another machine has the VIP.
+    /// A fallback holder yields when ARP shows that another machine has the VIP.
     pub conflict: bool,
-    /// It yields to a lease holder that it hears.
+    /// It yields to a reachable lease holder.
     pub lease: bool,
-    /// It yields to a better fallback holder that it hears.
+    /// It yields to a better reachable fallback holder.
     pub better: bool,
-    /// Of those that probe at the same time the better one goes first.
+    /// Of several directors probing at once, the better one goes first.
     pub rank: bool,
-    /// The lease is left to the fallback holder.
+    /// Other directors leave the lease to the fallback holder.
     pub deference: bool,
 }
 
 impl Rules {
-    /// All of them.
     pub const ON: Self = Self { probe: true, conflict: true, lease: true, better: true, rank: true, deference: true };
 }
 
-/// What must not be.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Violation {
-    /// Two have the VIP on one network, though that has not changed lately.
+    /// Two directors have the VIP on one LAN that has not changed recently.
     TwoTook,
-    /// Two had it there for longer than [`super::fallback::BOUND`].
+    /// Two directors had it for longer than [`super::fallback::BOUND`].
     TwoForLong,
-    /// After a long time without a change a director without a majority neither holds the VIP nor sees anybody who does.
+    /// After convergence, a director without quorum neither holds the VIP nor sees a holder.
     Unserved,
-    /// After such a time a fallback holder hears a lease holder, or another fallback holder.
+    /// After convergence, a fallback holder can reach another holder.
     NotYielded,
-    /// The lease went to another director than the fallback holder, which could have had it.
+    /// The lease went to another director although the fallback holder could have won it.
     Moved,
 }

@@ -1,26 +1,28 @@
-//! What must hold at every step.
+//! The safety invariants, checked at every step.
 //!
-//! 1. **At most one node answers for an address under a lease that still runs**: it is on its interface, the fence is not closed because of a hand-over, and by the
-//!    node's own clock, the lease of the group for which its guard has put the address on, as its holder said last, is not over. A guard that is stopped or dead
-//!    counts like any other until then.
-//! 2. **A guard that nothing hinders has taken an address off when its lease is over.** It is hindered while it is stopped or dead, while its kernel takes
-//!    longer than the reserve allows for, and while the kernel refuses the removal (until the next try is due). The end of a lease counts for an address
-//!    only as long as the group has that address. One that is handed over goes [`LINGERS`] after the fence was closed.
+//! **Mutual exclusion:** at most one node answers for an address under an unexpired lease. A node
+//! counts if the address is on its interface, the fence is not closed for a handover, and the
+//! group's lease has not expired by the node's own clock. Paused and dead guards count too.
+//!
+//! **Timely removal:** an unhindered guard has removed an address by the time its lease expires. A
+//! guard is hindered while it is paused or dead, while its kernel is slower than the reserve, and
+//! from a refused removal until the retry. Expiry applies only while the group has that address. A
+//! handed-over address must go [`LINGERS`] after the fence closed.
 
 use super::{TTL, Violation, kernel::OnInterface, rules::place, world::World};
 use lvs_agent::{clock::BootInstant, guard::group_state::LINGERS, model::VipName};
 use std::{net::IpAddr, time::Duration};
 
-/// After how long a guard tries a removal again that the kernel has refused, and the time that this may take.
+/// The retry delay after a refused removal, plus the time that the retry takes.
 const NEXT_TRY: Duration = Duration::from_millis(65);
-/// The shortest lease of the simulation is a fifth of the usual one; this is its reserve.
+/// The reserve of the shortest simulated lease, a fifth of the usual one.
 const SHORTEST_RESERVE: Duration = Duration::from_millis(10);
-/// The longest reserve of the usual lease, where removals take long.
+/// The largest reserve of the usual lease, reached when removals are slow.
 const LONGEST_RESERVE: Duration = Duration::from_nanos(TTL / 6);
 
 impl World {
-    /// Takes in until when the holders of `node` hold, after each step of its leases. Only then, and when an address comes to an interface, may two come
-    /// to have one.
+    /// Records the lease expiries of `node` after each step. A conflict can only begin here or when
+    /// an address is added.
     pub(super) fn note_leases(&mut self, node: usize) {
         let node_state = &mut self.nodes[node];
         let Some(guard) = &node_state.guard else { return };
@@ -35,7 +37,7 @@ impl World {
         renewed.into_iter().for_each(|address| self.check_holders(address));
     }
 
-    /// The first of the two.
+    /// Checks mutual exclusion.
     pub(super) fn check_holders(&mut self, address: IpAddr) {
         let nodes = self.holders_of(address);
         if nodes.len() > 1 {
@@ -43,25 +45,25 @@ impl World {
         }
     }
 
-    /// The second, before anything else happens to `node`.
+    /// Checks timely removal, before `node` handles anything else.
     pub(super) fn check_overdue(&mut self, node: usize) {
         let (now, node_state) = (self.nodes[node].clock.now(self.now), &self.nodes[node]);
         let Some(guard) = node_state.guard.as_ref().filter(|guard| !guard.paused) else { return };
         if guard.doing.as_ref().is_some_and(|doing| doing.slowly) {
             return;
         }
-        // A slow kernel takes longer for the second try, too.
+        // A slow kernel also delays the retry.
         let is_slow = node_state.kernel.pace > 0;
         let (reserve, next_try) =
             if is_slow { (LONGEST_RESERVE, NEXT_TRY + LONGEST_RESERVE) } else { (SHORTEST_RESERVE, NEXT_TRY) };
         let was_hindered = |until: BootInstant| guard.steady_since > until.saturating_sub(reserve);
-        // The group that is to have an address next may have it already when the former one refreshes it for the last time.
+        // An address may already belong to its next group when the previous one last refreshes it.
         let has_another = |address: &IpAddr, group: &VipName| {
             let held = guard.leases.claims().held;
             held.iter().any(|(name, places)| name != group && places.iter().any(|(_, held)| held == address))
         };
         let is_late = |entry: &OnInterface| match entry.closed_at {
-            // Its guard counts from when it hears that the fence is closed.
+            // The guard counts from when it learns that the fence is closed.
             Some(at) => now >= at + LINGERS + LONGEST_RESERVE && guard.steady_since <= at,
             None => now >= entry.lease_until && !was_hindered(entry.lease_until),
         };
@@ -75,7 +77,7 @@ impl World {
         }
     }
 
-    /// Who has `address` under a lease that runs.
+    /// The nodes that have `address` under an unexpired lease.
     pub fn holders_of(&self, address: IpAddr) -> Vec<usize> {
         let has = |node: &usize| {
             let now = self.nodes[*node].clock.now(self.now);
@@ -84,7 +86,7 @@ impl World {
         (0..self.nodes.len()).filter(has).collect()
     }
 
-    /// Who has any address of the rules under a lease that runs.
+    /// The nodes that have any configured address under an unexpired lease.
     pub fn holders(&self) -> Vec<usize> {
         let mut nodes: Vec<usize> = self.rules.addresses().into_iter().flat_map(|address| self.holders_of(address)).collect();
         nodes.sort_unstable();
@@ -99,7 +101,7 @@ mod tests {
     use lvs_agent::vip::LeaseTiming;
 
     #[test]
-    fn the_shortest_reserve_is_the_products() {
+    fn shortest_reserve_matches_the_agent() {
         assert_eq!(LeaseTiming::of(Duration::from_nanos(TTL / 5)).removal, SHORTEST_RESERVE);
     }
 }

@@ -1,5 +1,6 @@
-//! Those who lie: a member that does not vote, hears whatever is asked, and answers as if it did; and a voter that makes honest promises and says
-//! whatever else it likes. (One that promised the same lease twice would make two holders: no rule can prevent that.)
+//! Byzantine members: a non-voter that eavesdrops and responds as if it voted, and a voter that
+//! keeps its promises but lies about everything else. A voter that promised one lease twice would
+//! create two holders, which no rule can prevent.
 
 use super::{
     Nanos, TTL,
@@ -12,18 +13,18 @@ use lvs_agent::{
 };
 use std::collections::BTreeSet;
 
-/// Its number, which is no node's.
+/// The non-voter's ID, which no node has.
 pub const LIAR: NodeId = NodeId(1_000);
-/// Quicker than anybody who has to read the question first.
+/// Faster than any honest response.
 const DELAY: Nanos = TTL / 30_000;
-/// Of a thousand questions that it overhears, how many it answers.
+/// Per mille of overheard requests that it responds to.
 const OFTEN: u64 = 20;
 
-/// Of a thousand answers of the lying voter, how many are lies.
+/// Per mille of the lying voter's responses that are lies.
 const LIES: u64 = 300;
 
 impl World {
-    /// What the lying voter says in place of `answer`.
+    /// The lying voter's replacement for `answer`.
     pub(super) fn lie(&mut self, voter: usize, answer: LeaseMessage) -> LeaseMessage {
         if let LeaseMessage::Renewed { round } = answer {
             return if self.dice.chance(LIES) { LeaseMessage::NotRenewed { round } } else { answer };
@@ -40,7 +41,7 @@ impl World {
         let known = self.log.effective(voter).id;
         let remaining = std::time::Duration::from_secs(1 << 40);
         let why = match self.dice.below(6) {
-            // Far ahead of everybody, or as if it were the entry that others are about to name.
+            // A membership far ahead of everyone, or one with the ID that others are about to use.
             0 | 1 => newer_membership(MembershipId { index: known.index + 1_000, ..known }, liar),
             2 => newer_membership(MembershipId { index: known.index + self.dice.below(2), ..known }, liar),
             3 => RefusalReason::OldRound { last: self.dice.pick(&[u64::MAX, (1 << 60) - 1, round + 1_000]).unwrap_or(round) },
@@ -50,7 +51,7 @@ impl World {
         LeaseMessage::Refuse { group, round, life, why, epoch }
     }
 
-    /// Makes what it can of a datagram that `from` sends to `to`.
+    /// Lets the non-voter react to a datagram from `from` to `to`.
     pub(super) fn overhear(&mut self, from: usize, to: NodeId, message: &LeaseMessage) {
         if let LeaseMessage::Renew { round, .. } = *message
             && (to == LIAR || self.dice.chance(OFTEN))
@@ -76,7 +77,7 @@ impl World {
     }
 }
 
-/// A membership in which the liar alone decides.
+/// A membership in which the liar is the only voter.
 fn newer_membership(id: MembershipId, liar: NodeId) -> RefusalReason {
     RefusalReason::NewerMembership(LeaseMembership {
         id,

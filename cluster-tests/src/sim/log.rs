@@ -1,6 +1,6 @@
-//! The membership entries of a Raft log, as the lease needs them: elections, replication, truncation, commitment, and the rules for changes
-//! ("Changes of the voters" in docs/lease.md). What Raft does over many messages happens here in one step; what matters to the lease (who has
-//! stored what, and when a leader may go on) is Raft's.
+//! A model of Raft's membership entries: elections, replication, truncation, commitment and the
+//! rules for voter changes (docs/internals/lease.md). Multi-message exchanges take one step here,
+//! but which node has stored what, and when a leader may proceed, follow Raft.
 
 use super::{Nanos, node::listens_at};
 use lvs_agent::{
@@ -9,28 +9,27 @@ use lvs_agent::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Voter sets of a membership entry: one, or two while joint.
+/// The voter sets of a membership entry: one, or two during joint consensus.
 pub type Sets = Vec<BTreeSet<NodeId>>;
 
-/// One switch for each rule of docs/lease.md, "Changes of the voters".
+/// One switch per rule for voter changes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct LogRuleToggles {
     /// At least 2·ttl_max between changes.
     pub spacing: bool,
-    /// …counted from the later of: last membership seen committed, leadership began.
+    /// The spacing counts from the later of the last membership commit and the start of leadership.
     pub later_of: bool,
     /// The voter set changes by one voter.
     pub one_at_a_time: bool,
-    /// Only a leader that has committed an entry of its own term proposes.
+    /// A leader proposes only after committing an entry of its own term.
     pub own_term: bool,
     /// A joint membership completes only to its new set.
     pub completes_forward: bool,
-    /// A guard is told of an entry before the entry is reported as stored.
+    /// The guard learns of an entry before the node acknowledges it.
     pub order_of_knowing: bool,
 }
 
 impl LogRuleToggles {
-    /// As docs/lease.md has it.
     pub const ON: Self = Self {
         spacing: true,
         later_of: true,
@@ -41,7 +40,7 @@ impl LogRuleToggles {
     };
 }
 
-/// One entry: a membership, or the blank one with which a leader begins.
+/// A membership entry, or the blank entry that starts a term.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Entry {
     term: u64,
@@ -49,14 +48,14 @@ pub struct Entry {
     sets: Option<Sets>,
 }
 
-/// One node's log. It outlives crashes.
+/// One node's log, which survives crashes.
 #[derive(Clone, Debug)]
 struct Replica {
     term: u64,
     entries: Vec<Entry>,
-    /// How many entries this node knows to be committed; forgotten in a crash.
+    /// The number of entries known to be committed. Lost in a crash.
     known_committed: usize,
-    /// When it learned that as a leader, by its own clock, and of which membership entry.
+    /// The last membership entry that this node committed as leader, and when, on its own clock.
     seen: Option<(usize, Nanos)>,
 }
 
@@ -77,41 +76,41 @@ pub struct MembershipLog {
 }
 
 impl MembershipLog {
-    /// Every node has stored `first`, and knows it committed.
+    /// Every node starts with `first` stored and committed.
     pub fn new(nodes: usize, first: Sets, spacing: Nanos, rules: LogRuleToggles) -> Self {
         let entry = Entry { term: 1, leader: NodeId(0), sets: Some(first) };
         let replica = Replica { term: 1, entries: vec![entry], known_committed: 1, seen: Some((0, 0)) };
         Self { replicas: vec![replica; nodes], leaders: BTreeMap::new(), rules, spacing }
     }
 
-    /// What the worker of `node` tells its guard.
+    /// The membership that the worker of `node` gives its guard.
     pub fn effective(&self, node: usize) -> LeaseMembership {
         membership_of(&self.replicas[node].entries)
     }
 
-    /// Who believes to lead.
+    /// The nodes that consider themselves leader.
     pub fn leaders(&self) -> Vec<usize> {
         self.leaders.keys().copied().collect()
     }
 
-    /// How many entries `node` has stored.
     pub fn len(&self, node: usize) -> usize {
         self.replicas[node].entries.len()
     }
 
-    /// Whether it has stored nothing. Never so: all begin with the first membership.
+    /// Always false: every log starts with the first membership.
     pub fn is_empty(&self, node: usize) -> bool {
         self.replicas[node].entries.is_empty()
     }
 
-    /// The node's worker has died.
+    /// Forgets the volatile state of a node whose worker died.
     pub fn crashed(&mut self, node: usize) {
         self.leaders.remove(&node);
         self.replicas[node].known_committed = 0;
         self.replicas[node].seen = None;
     }
 
-    /// `candidate` asks `reachable` for their votes; says whether it leads now. Its first entry is to be appended with [`Self::with_blank`].
+    /// Requests votes from `reachable`, and returns true if `candidate` wins. The caller must then
+    /// append [`Self::with_blank`].
     pub fn elect(&mut self, candidate: usize, reachable: &[usize], local_now: Nanos) -> bool {
         let term = self.replicas[candidate].term + 1;
         let position = self.position(candidate);
@@ -119,7 +118,7 @@ impl MembershipLog {
         self.enter_term(candidate, term);
         for voter in reachable.iter().copied().filter(|voter| *voter != candidate) {
             let theirs = self.replicas[voter].term;
-            // It hears of that term with the refusal.
+            // A rejection carries the voter's term.
             self.enter_term(candidate, theirs);
             if theirs < term {
                 self.enter_term(voter, term);
@@ -137,13 +136,14 @@ impl MembershipLog {
         won
     }
 
-    /// The leader's log with the blank entry that begins its term.
+    /// The leader's log plus the blank entry that starts its term.
     pub fn with_blank(&self, leader: usize) -> Vec<Entry> {
         self.with_entry(leader, None)
     }
 
-    /// The leader's log with a membership entry, if the rules let it propose one. `target` is the wanted voter set; a joint membership is
-    /// completed whatever it is, unless it may go back and `target` is the old set.
+    /// The leader's log plus a membership entry towards `target`, if the rules allow one. A joint
+    /// membership always completes to its new set, unless `completes_forward` is off and `target`
+    /// is the old set.
     pub fn with_change(&self, leader: usize, target: &BTreeSet<NodeId>, local_now: Nanos) -> Option<Vec<Entry>> {
         let leadership = self.leaders.get(&leader)?;
         let replica = &self.replicas[leader];
@@ -181,7 +181,7 @@ impl MembershipLog {
         entries
     }
 
-    /// What `follower`'s log becomes when `leader` sends its log up to `sent` entries; `None` if the follower follows a later leader.
+    /// The follower's log after receiving the first `sent` entries; `None` if it has a newer term.
     pub fn offered(&mut self, leader: usize, follower: usize, sent: usize) -> Option<Vec<Entry>> {
         let term = self.leaders.get(&leader)?.term;
         if self.replicas[follower].term > term {
@@ -196,7 +196,6 @@ impl MembershipLog {
         Some(if sent > same { ours[..sent].to_vec() } else { theirs.clone() })
     }
 
-    /// `node` has stored this log.
     pub fn store(&mut self, node: usize, entries: Vec<Entry>) {
         let replica = &mut self.replicas[node];
         replica.known_committed = replica.known_committed.min(entries.len());
@@ -204,7 +203,7 @@ impl MembershipLog {
         replica.entries = entries;
     }
 
-    /// `follower` has told `leader` that it has stored the leader's log up to `sent` entries. Commits what can be.
+    /// Records that `follower` has stored the first `sent` entries, and advances the commit index.
     pub fn acknowledged(&mut self, leader: usize, follower: usize, sent: usize, local_now: Nanos) {
         let Some(leadership) = self.leaders.get_mut(&leader) else { return };
         let matched = &mut leadership.matched[follower];
@@ -224,7 +223,7 @@ impl MembershipLog {
         }
     }
 
-    /// The leader has told `follower` how much is committed.
+    /// Passes the leader's commit index to `follower`.
     pub fn heard_commit(&mut self, leader: usize, follower: usize) {
         let known = self.replicas[leader].known_committed.min(self.replicas[follower].entries.len());
         let same = self.replicas[leader].entries[..known] == self.replicas[follower].entries[..known];
@@ -241,14 +240,14 @@ impl MembershipLog {
         }
     }
 
-    /// Raft's "up to date", to be compared.
+    /// The key of Raft's "up to date" comparison.
     fn position(&self, node: usize) -> (u64, usize) {
         let entries = &self.replicas[node].entries;
         (entries.last().map_or(0, |entry| entry.term), entries.len())
     }
 }
 
-/// The effective membership of a log: its last, committed or not.
+/// The effective membership: the last in the log, committed or not.
 pub fn membership_of(entries: &[Entry]) -> LeaseMembership {
     let index = last_membership(entries);
     let entry = &entries[index];

@@ -1,9 +1,9 @@
-//! A seeded simulation of the lease: the product's own `Leases` (voter, holders, what is put on interfaces) of each guard, with clocks, network, kernel, worker,
-//! membership log and rules made up.
+//! A deterministic simulation of the lease protocol. It runs each guard's real `Leases` against
+//! simulated clocks, network, kernel, worker, Raft log and configuration.
 //!
-//! Everything follows from the seed, so a violation is a seed that can be run again. Time is real (the simulator's) nanoseconds; each node
-//! reads its own drifting clock. `invariant.rs` says what holds at every step. Two
-//! simulations beside it have their own first pages: `fallback.rs`, and `verdicts/` of the isolation of real servers.
+//! A run is fully determined by its seed, so any violation can be replayed. Time is in simulator
+//! nanoseconds, and each node reads its own drifting clock. [`fallback`] and [`verdicts`] are
+//! separate simulations of fallback mode and of health verdicts.
 
 pub mod chaos;
 pub mod dice;
@@ -25,30 +25,30 @@ use log::LogRuleToggles;
 use lvs_agent::vip::rule_toggles::RuleToggles;
 use std::net::IpAddr;
 
-/// Real time since the simulation began.
+/// Simulator time since the start.
 pub type Nanos = u64;
 
-/// The lease duration of the simulated cluster: the `lan` profile's.
+/// The lease duration of the `lan` profile.
 pub const TTL: Nanos = 300_000_000;
 
-/// What a run has switched on, and what befalls it.
+/// The protocol rules and fault types enabled for a run.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// Toggles of the rules of the state machines.
+    /// Switches for the rules of the lease state machines.
     pub product: RuleToggles,
-    /// Toggles of the rules for changes of the voters.
+    /// Switches for the rules on voter changes.
     pub log: LogRuleToggles,
-    /// For how long things go wrong, in ttl.
+    /// Duration of the fault phase, in multiples of [`TTL`].
     pub chaos_ttls: u64,
-    /// Whether the membership changes.
+    /// Change the Raft membership.
     pub changes: bool,
-    /// Whether the kernel refuses now and then to put an address on or to take one off.
+    /// Make the kernel occasionally refuse to add or remove an address.
     pub kernel_failures: bool,
-    /// Whether addresses move between groups and groups are renamed. (Groups change otherwise whatever this says.)
+    /// Move addresses between groups and rename groups. Other group changes happen regardless.
     pub rule_changes: bool,
-    /// Whether a member that does not vote listens and lies.
+    /// Add a non-voter that eavesdrops and sends forged responses.
     pub liar: bool,
-    /// Whether one of the voters lies, in everything but its promises.
+    /// Make one voter lie about everything except its promises.
     pub lying_voter: bool,
 }
 
@@ -67,26 +67,21 @@ impl Default for Options {
     }
 }
 
-/// What must not be.
+/// A broken safety invariant.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Violation {
-    /// Two nodes have an address under leases that run.
+    /// Two nodes have the same address under unexpired leases.
     TwoHolders,
-    /// A guard that nothing hinders has left an address on its interface beyond its lease.
+    /// An unhindered guard left an address on its interface after its lease expired.
     LeftOn,
 }
 
-/// A violation was seen.
+/// The details of a violation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Violated {
-    /// Which.
     pub what: Violation,
-    /// When.
     pub at: Nanos,
-    /// Who.
     pub nodes: Vec<usize>,
-    /// Of which address.
     pub address: IpAddr,
-    /// After how many steps.
     pub steps: u64,
 }

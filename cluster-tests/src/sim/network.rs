@@ -1,37 +1,36 @@
-//! What happens to datagrams: cut links, loss, delay, duplicates, stragglers that overtake nobody.
+//! The simulated network: cut links, loss, delay, duplication and reordering.
 
 use super::{Nanos, TTL, dice::Dice};
 use std::collections::BTreeSet;
 
-/// The weather between the nodes.
+/// Current network conditions.
 #[derive(Clone, Debug)]
 pub struct Network {
-    /// Directed links that let nothing through.
+    /// Directed links that drop everything.
     pub cut: BTreeSet<(usize, usize)>,
-    /// Of a thousand datagrams, how many are lost.
+    /// Per mille of datagrams lost.
     pub loss: u64,
-    /// Of a thousand, how many arrive twice.
+    /// Per mille of datagrams duplicated.
     pub duplicates: u64,
-    /// Of a thousand, how many take up to [`Network::straggle`] longer.
+    /// Per mille of datagrams delayed by up to [`Network::straggle`].
     pub stragglers: u64,
-    /// Longest extra time of a straggler.
     pub straggle: Nanos,
-    /// Longest usual time under way.
+    /// The usual maximum latency.
     pub delay: Nanos,
 }
 
 impl Network {
-    /// One quiet switch.
+    /// A fault-free LAN.
     pub fn calm() -> Self {
         Self { cut: BTreeSet::new(), loss: 0, duplicates: 0, stragglers: 0, straggle: 0, delay: TTL / 300 }
     }
 
-    /// The weather in which most datagrams of former leases meet later ones.
+    /// Makes datagrams from earlier leases likely to arrive during later ones.
     pub fn late(&mut self) {
         (self.duplicates, self.stragglers, self.straggle) = (300, 100, 3 * TTL);
     }
 
-    /// After how long each copy of a datagram arrives.
+    /// The delay of each delivered copy of a datagram.
     pub fn fate(&self, from: usize, to: usize, dice: &mut Dice) -> Vec<Nanos> {
         if from == to {
             return vec![TTL / 30_000];
@@ -49,12 +48,12 @@ impl Network {
         usual + if straggles { dice.below(self.straggle + 1) } else { 0 }
     }
 
-    /// Whether the two hear each other (what a Raft connection needs).
+    /// True if both directions work, as a Raft connection requires.
     pub fn connected(&self, one: usize, other: usize) -> bool {
         !self.cut.contains(&(one, other)) && !self.cut.contains(&(other, one))
     }
 
-    /// New weather.
+    /// Changes one condition at random.
     pub fn change(&mut self, nodes: usize, dice: &mut Dice) {
         match dice.below(10) {
             0..=2 => self.cut.clear(),
@@ -74,7 +73,7 @@ impl Network {
         }
     }
 
-    /// Cuts `node` from everyone.
+    /// Cuts all links of `node`.
     pub fn isolate(&mut self, node: usize, nodes: usize) {
         for other in (0..nodes).filter(|other| *other != node) {
             self.cut.insert((node, other));

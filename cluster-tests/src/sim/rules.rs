@@ -1,5 +1,5 @@
-//! The rules of the simulated cluster: which groups there are, with which addresses and candidates. Revisions follow each other, and each node's guard hears
-//! of them in order, at a time of its own.
+//! The simulated configuration: VIP groups with their addresses and candidates. Each guard receives
+//! the revisions in order, with its own delay.
 
 use super::{
     TTL,
@@ -13,36 +13,31 @@ use lvs_agent::{
 };
 use std::{collections::BTreeSet, net::IpAddr};
 
-/// The interface of all groups.
 const INTERFACE: &str = "eth0";
-/// What groups are called.
 const NAMES: [&str; 5] = ["web", "mail", "db", "www", "ldap"];
-/// How many addresses a group may come to have, of those that are its own.
+/// The size of each group's own address pool.
 const POOL: u8 = 3;
 
-/// All revisions.
+/// All revisions of the configuration.
 #[derive(Clone, Debug)]
 pub struct Rules {
     revisions: Vec<Vec<GroupOrder>>,
 }
 
 impl Rules {
-    /// The first revision.
     pub fn new(first: Vec<GroupOrder>) -> Self {
         Self { revisions: vec![first] }
     }
 
-    /// What a revision says.
     pub fn at(&self, revision: usize) -> &[GroupOrder] {
         &self.revisions[revision]
     }
 
-    /// The number of the newest one.
     pub fn newest(&self) -> usize {
         self.revisions.len() - 1
     }
 
-    /// Every address of the newest one.
+    /// All addresses in the newest revision.
     pub fn addresses(&self) -> BTreeSet<IpAddr> {
         self.at(self.newest()).iter().flat_map(|order| &order.group.addresses).copied().collect()
     }
@@ -52,7 +47,8 @@ impl Rules {
     }
 }
 
-/// One group with one address, for scripts. It has no services, so that it is taken off before it is released.
+/// One group with one address, for scripted tests. It has no services, so its address is removed
+/// before the lease is released.
 pub fn one_group(candidates: &[usize]) -> Vec<GroupOrder> {
     vec![GroupOrder { packets: Packets::Stop, ..order(0, [address(0, 0)].into(), candidates) }]
 }
@@ -63,12 +59,11 @@ pub fn some_groups(nodes: usize, dice: &mut Dice) -> Vec<GroupOrder> {
     (0..groups).map(|group| order(group, some_addresses(group, dice), &some_candidates(nodes, dice))).collect()
 }
 
-/// Where an address is put.
 pub fn place(address: IpAddr) -> Placement {
     (INTERFACE.to_owned(), address)
 }
 
-/// The last of the three has no services.
+/// The third group has no services.
 fn order(group: usize, addresses: BTreeSet<IpAddr>, candidates: &[usize]) -> GroupOrder {
     let has_services = group < 2;
     let group = VipGroup {
@@ -114,7 +109,7 @@ fn some_candidates(nodes: usize, dice: &mut Dice) -> Vec<usize> {
 }
 
 impl World {
-    /// Somebody applies other rules.
+    /// Applies a random configuration change.
     pub fn change_rules(&mut self) {
         let mut next = self.rules.at(self.rules.newest()).to_vec();
         let nodes = self.nodes.len();
@@ -148,7 +143,7 @@ impl World {
         self.apply_rules(next);
     }
 
-    /// A group that was there before, or one more.
+    /// Adds a new or previously removed group.
     fn bring_back(&mut self, next: &mut Vec<GroupOrder>) {
         let group = self.dice.below(3) as usize;
         let back = order(group, some_addresses(group, &mut self.dice), &some_candidates(self.nodes.len(), &mut self.dice));
@@ -159,7 +154,7 @@ impl World {
         }
     }
 
-    /// A new revision, which each node hears of by and by.
+    /// Publishes a revision, which reaches each node after a random delay.
     pub fn apply_rules(&mut self, next: Vec<GroupOrder>) {
         self.rules.add(next);
         let revision = self.rules.newest();
@@ -170,13 +165,13 @@ impl World {
         }
     }
 
-    /// Whoever has heard nothing for a while does so now.
+    /// Lets a node that was cut off catch up.
     pub(super) fn hear_of_newest_rules(&mut self, node: usize) {
         let (delay, revision) = (self.dice.below(TTL), self.rules.newest());
         self.after(delay, Event::Rules(node, revision));
     }
 
-    /// The worker of `node` hears of a revision, and tells its guard.
+    /// Delivers a revision to the worker of `node`, which forwards it to the guard.
     pub(super) fn hear_rules(&mut self, node: usize, revision: usize) {
         if self.nodes[node].has_worker() && !self.deaf.contains(&node) && revision > self.nodes[node].revision {
             self.nodes[node].revision = revision;
@@ -188,13 +183,14 @@ impl World {
         }
     }
 
-    /// The worker of `node` tells its guard the groups.
+    /// Sends the worker's current groups to its guard.
     pub fn tell_rules(&mut self, node: usize) {
         let orders = self.rules.at(self.nodes[node].revision).to_vec();
         self.input(node, LeaseEvent::Groups(orders));
     }
 
-    /// The same, where an interface is missing: its own guard hears of a candidate less.
+    /// Like [`Self::send_groups`], but one group's interface is missing, so this node is not its
+    /// candidate.
     fn tell_rules_without_interface(&mut self, node: usize) {
         let mut orders = self.rules.at(self.nodes[node].revision).to_vec();
         let me = self.nodes[node].id;
@@ -209,7 +205,8 @@ fn one_of<'a>(orders: &'a mut [GroupOrder], dice: &mut Dice) -> Option<&'a mut G
     orders.get_mut(at)
 }
 
-/// Renames a group, splits one, or moves an address to another, which may take the last one from a group: then that one is gone.
+/// Renames a group, splits one, or moves an address to another group. A group left empty is
+/// removed.
 fn move_addresses(orders: &mut Vec<GroupOrder>, dice: &mut Dice) {
     let free: Vec<VipName> =
         NAMES.iter().map(|free| name(free)).filter(|free| orders.iter().all(|order| order.group.name != *free)).collect();

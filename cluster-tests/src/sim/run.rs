@@ -1,4 +1,4 @@
-//! One seed from start to end: chaos, healing, and then take-overs under good conditions, which are measured.
+//! Runs one seed: a fault phase, healing, and then timed takeovers under good conditions.
 
 use super::{
     Nanos, Options, TTL, Violated,
@@ -17,45 +17,44 @@ use std::{
     time::Duration,
 };
 
-/// After healing, somebody holds within so many ttl: quiet voters, stragglers, an adopted membership that lapses.
+/// Bound on the time to a holder after healing. It covers quiet voters, stragglers and the expiry
+/// of an adopted membership.
 const HOLDER_WITHIN_TTLS: u64 = 7;
-/// …and within so many where the kernel may have refused the VIP: holders back off then.
+/// The bound if the kernel may have refused the VIP, which makes holders back off.
 const HOLDER_WITHIN_TTLS_AFTER_FAILURES: u64 = 14;
 
-/// What a seed showed.
+/// The statistics of one run.
 #[derive(Clone, Debug, Default)]
 pub struct Findings {
     /// Events handled.
     pub steps: u64,
-    /// Addresses that came to an interface during chaos.
+    /// Addresses added during the fault phase.
     pub installs: u64,
-    /// Membership entries of the longest log at the end.
+    /// The length of the longest log at the end.
     pub log_entries: u64,
-    /// Revisions of the rules.
+    /// Configuration revisions.
     pub revisions: u64,
-    /// From healing to holders of all addresses; at least two ttl, which Raft takes to come to rest.
+    /// Time from healing until every address is held. At least two TTLs, which Raft needs to
+    /// settle.
     pub healed: Nanos,
-    /// From the holder's power-off to the next installation.
+    /// Time from the holder's power loss to the next install.
     pub takeover: Option<Nanos>,
-    /// From the holder's being told to let go to the next installation.
+    /// Time from a handover request to the next install.
     pub handover: Option<Nanos>,
 }
 
-/// Why a seed failed.
 #[derive(Clone, Debug)]
 pub enum Failure {
-    /// Safety.
+    /// A safety violation.
     Unsafe(Violated),
-    /// Liveness: nobody held in time, while waiting for what is named.
+    /// A liveness failure, with a description of what was awaited.
     NoHolder(&'static str),
 }
 
-/// Runs one seed.
 pub fn run_seed(seed: u64, options: Options) -> Result<Findings, Failure> {
     run_world(&mut random_world(seed, options))
 }
 
-/// Chaos, healing, measuring.
 pub fn run_world(world: &mut World) -> Result<Findings, Failure> {
     let options = world.options;
     chaos(world)?;
@@ -74,7 +73,7 @@ pub fn run_world(world: &mut World) -> Result<Findings, Failure> {
     Ok(findings)
 }
 
-/// Only the chaos, for the search for violations; gives the world back.
+/// Runs only the fault phase, to search for violations. Returns the number of steps.
 pub fn run_chaos(seed: u64, options: Options) -> Result<u64, Violated> {
     let mut world = random_world(seed, options);
     match chaos(&mut world) {
@@ -83,7 +82,6 @@ pub fn run_chaos(seed: u64, options: Options) -> Result<u64, Violated> {
     }
 }
 
-/// The cluster that a seed makes.
 pub fn random_world(seed: u64, options: Options) -> World {
     let mut dice = Dice::new(seed);
     let count = dice.between(3, 6) as usize;
@@ -92,7 +90,7 @@ pub fn random_world(seed: u64, options: Options) -> World {
     let liar = dice.below(voters.len() as u64) as usize;
     let mut world = World::new(count, vec![voters], groups, options, dice);
     world.liar = options.lying_voter.then_some(liar);
-    // Six addresses take longer then than the reserve that a lease has without measuring.
+    // At this latency six addresses take longer than the default reserve.
     let pace = if world.dice.chance(300) { TTL / 75 } else { 0 };
     world.nodes.iter_mut().for_each(|node| node.kernel.pace = pace);
     world
@@ -128,7 +126,7 @@ fn safe(world: &World) -> Result<(), Failure> {
     world.violation.clone().map_or(Ok(()), |found| Err(Failure::Unsafe(found)))
 }
 
-/// Everything works again, and Raft has come to rest.
+/// Removes all faults and lets Raft settle.
 fn heal(world: &mut World) {
     world.network = Network::calm();
     world.deaf.clear();
@@ -144,7 +142,7 @@ fn heal(world: &mut World) {
             guard.leases.set_timing(LeaseTiming::of(Duration::from_nanos(TTL)));
         }
     }
-    // All workers are up after half a ttl, and whoever was letting go has done so.
+    // Workers start within half a TTL, and retiring holders have released by then.
     world.run_until(world.now + TTL);
     for node in (0..nodes).filter(|node| !world.nodes[*node].worker).collect::<Vec<_>>() {
         world.kill_worker(node, 0);
@@ -169,14 +167,14 @@ fn heal(world: &mut World) {
 fn settle_raft(world: &mut World) -> Option<usize> {
     let nodes = world.nodes.len();
     let everyone: Vec<usize> = (0..nodes).filter(|node| world.nodes[*node].has_worker()).collect();
-    // A node without the latest log loses the election but passes its term on, so that somebody wins in the end.
+    // A node without the latest log loses but spreads its term, so some node wins eventually.
     let mut turns = everyone.iter().cycle().take(10 * nodes).copied();
     let leader = turns.find(|node| world.election_among(*node, &everyone))?;
     complete_change(world, leader);
     Some(leader)
 }
 
-/// Completes the membership change that is under way, if any, and replicates the log.
+/// Completes any membership change in progress, and replicates the log.
 fn complete_change(world: &mut World, leader: usize) {
     for _ in 0..3 {
         let joint = world.log.effective(leader).voters;
@@ -195,7 +193,7 @@ fn add_third_voter(world: &mut World) {
     let Some(leader) = settle_raft(world) else { return };
     let third = (0..world.nodes.len() as u64).map(NodeId).find(|node| !voters.contains(node));
     voters.extend(third);
-    // The leader has to wait between two changes.
+    // The leader must wait between two changes.
     for _ in 0..20 {
         if world.propose(leader, &voters) {
             break;
@@ -205,7 +203,7 @@ fn add_third_voter(world: &mut World) {
     complete_change(world, leader);
 }
 
-/// Waits until every address is held by a node other than `not_on`; says how long that took.
+/// Waits until every address is held by a node other than `not_on`, and returns the time taken.
 fn all_held(world: &mut World, not_on: Option<usize>, ttls: u64, what: &'static str) -> Result<Nanos, Failure> {
     let start = world.now;
     let addresses = world.rules.addresses();
@@ -222,12 +220,13 @@ fn all_held(world: &mut World, not_on: Option<usize>, ttls: u64, what: &'static 
 fn measure_takeover(world: &mut World) -> Result<Option<Nanos>, Failure> {
     add_third_voter(world);
     let Some(holder) = settled_holder(world)? else { return Ok(None) };
-    // With one of three voters dead, nobody is granted anything without the one that lies.
+    // With one of three voters dead, no lease can be granted without the liar.
     world.liar = None;
     world.crash(holder, true);
     let took = match all_held(world, Some(holder), 1, "") {
         Err(Failure::NoHolder(_)) => {
-            // What one of the others alone knows of the membership, they know from Raft by now. One of 10,000 takes 2.2 ttl from then.
+            // Raft spreads any membership that only one survivor knew. One seed in 10,000 needs 2.2
+            // TTLs more.
             settle_raft(world);
             TTL + all_held(world, Some(holder), 3, "a holder after the holder's crash")?
         }
@@ -243,10 +242,10 @@ fn measure_handover(world: &mut World) -> Result<Option<Nanos>, Failure> {
     let unfit = LeaseEvent::Fitness(names.collect());
     let unfit = if world.dice.chance(500) { LeaseEvent::Ready(false) } else { unfit };
     world.input(holder, unfit);
-    all_held(world, Some(holder), 3, "a holder after a hand-over").map(Some)
+    all_held(world, Some(holder), 3, "a holder after a handover").map(Some)
 }
 
-/// A holder, at a random moment when everyone has been up for a while.
+/// A holder, at a random moment after the cluster has been stable for a while.
 fn settled_holder(world: &mut World) -> Result<Option<usize>, Failure> {
     let rest = 13 * TTL + world.dice.below(TTL);
     world.run_until(world.now + rest);

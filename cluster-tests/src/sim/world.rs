@@ -1,4 +1,4 @@
-//! The simulated cluster: what happens next, and what it does to whom.
+//! The simulated cluster and its event queue.
 
 use super::{
     Nanos, Options, TTL, Violated, Violation,
@@ -20,47 +20,41 @@ use std::{
     net::IpAddr,
 };
 
-/// Datagrams that a guard's socket keeps while it is stopped or waits; more are dropped, as the kernel does.
+/// Datagrams that a paused or blocked guard's socket buffers before it drops them.
 const SOCKET_DEPTH: usize = 256;
-/// Without a worker for so long, a node is the last resort. (The product waits for ten seconds; here a worker's death is to matter sooner.)
+/// A node without a worker becomes a last resort after this long. The agent waits ten seconds; this
+/// is shorter so that worker deaths matter.
 const WORKER_GRACE: Nanos = 2 * TTL;
 
-/// Something that will happen.
+/// A scheduled event.
 #[derive(Clone, Debug)]
 pub enum Event {
-    /// A datagram arrives.
     Arrive {
-        /// At.
         to: usize,
-        /// From.
         from: NodeId,
-        /// What.
         message: LeaseMessage,
     },
-    /// For this guard only, if it still lives.
+    /// Input for one guard incarnation, dropped if that has exited.
     For {
-        /// Whose.
         node: usize,
-        /// Which.
         incarnation: u64,
-        /// What.
         input: LeaseEvent,
     },
-    /// A deadline of that guard has come, unless it has moved.
+    /// A guard's deadline, ignored if it has moved.
     Alarm(usize, u64),
-    /// The kernel has done what that guard's thread has asked for.
+    /// The guard's kernel request completes.
     KernelDone(usize, u64),
-    /// That guard's fence has been changed up to this change.
+    /// The guard's fence update with this sequence number completes.
     FenceIs(usize, u64, u64),
-    /// That start of the worker is there and tells the guard everything.
+    /// This worker start completes and initialises the guard.
     WorkerUp(usize, u64),
-    /// The worker hears of a revision of the rules.
+    /// A configuration revision reaches the worker.
     Rules(usize, usize),
-    /// A guard starts again, if none runs.
+    /// Starts the guard, unless it is running.
     Start(usize),
-    /// That guard, which has been told to stop, ends.
+    /// A guard that is shutting down exits.
     Stop(usize, u64),
-    /// A stopped guard goes on.
+    /// A paused guard resumes.
     Resume(usize),
 }
 
@@ -88,45 +82,39 @@ impl Ord for Due {
     }
 }
 
-/// The cluster.
 #[derive(Debug)]
 pub struct World {
-    /// Real time.
     pub now: Nanos,
-    /// Chance.
     pub dice: Dice,
-    /// Links.
     pub network: Network,
-    /// Raft's membership.
     pub log: MembershipLog,
-    /// Raft's rules.
     pub rules: Rules,
-    /// All nodes; a node's number is its place.
+    /// Indexed by node ID.
     pub nodes: Vec<Node>,
     /// Events handled so far.
     pub steps: u64,
-    /// What is on and what befalls.
     pub options: Options,
     /// The first violation.
     pub violation: Option<Violated>,
-    /// Addresses that came to an interface so far: when, where.
+    /// The time and node of every address install.
     pub takeovers: Vec<(Nanos, usize)>,
-    /// The voter that lies, if one does.
+    /// The lying voter, if any.
     pub liar: Option<usize>,
-    /// Nodes whose workers hear nothing of Raft, while their guards hear each other.
+    /// Nodes cut off from Raft while their guards still communicate.
     pub deaf: BTreeSet<usize>,
-    /// Of a hundred things that happen in Raft, how many are elections.
+    /// Percentage of Raft actions that are elections.
     pub elections: u64,
-    /// A datagram that this function wants is kept back. For scripts.
+    /// Selects datagrams to hold back, for scripted tests.
     pub swallow: Option<fn(usize, usize, &LeaseMessage) -> bool>,
-    /// Those; a script delivers them when it likes.
+    /// The held-back datagrams, which the test delivers later.
     pub swallowed: Vec<Event>,
     queue: BinaryHeap<Reverse<Due>>,
     order: u64,
 }
 
 impl World {
-    /// `nodes` nodes, running and told of everything, at time 0 of a calm network; `voters` and `rules` are the first ones.
+    /// Starts `nodes` nodes at time 0 on a fault-free network, with the initial `voters` and
+    /// `rules`.
     pub fn new(nodes: usize, voters: Sets, rules: Vec<GroupOrder>, options: Options, mut dice: Dice) -> Self {
         let make = |id| {
             let clock = DriftingClock::new(0, dice.below(1_000 * TTL), dice.between(995_000, 1_005_000));
@@ -159,13 +147,13 @@ impl World {
         world
     }
 
-    /// Puts `event` on the calendar.
+    /// Schedules `event`.
     pub fn after(&mut self, delay: Nanos, event: Event) {
         self.order += 1;
         self.queue.push(Reverse(Due { at: self.now + delay, order: self.order, event }));
     }
 
-    /// Lets time pass until `end`, or until something is violated.
+    /// Runs until `end` or the first violation.
     pub fn run_until(&mut self, end: Nanos) {
         while self.violation.is_none() && self.queue.peek().is_some_and(|Reverse(due)| due.at <= end) {
             let Some(Reverse(due)) = self.queue.pop() else { break };
@@ -176,7 +164,7 @@ impl World {
         self.now = self.now.max(end);
     }
 
-    /// Something that must not be has come to be.
+    /// Records a violation, unless there already is one.
     pub(super) fn violated(&mut self, what: Violation, nodes: Vec<usize>, address: IpAddr) {
         if self.violation.is_none() {
             self.violation = Some(Violated { what, at: self.now, nodes, address, steps: self.steps });
@@ -216,7 +204,7 @@ impl World {
         self.nodes[node].guard.as_ref().is_some_and(|guard| guard.incarnation == incarnation)
     }
 
-    /// Starts a guard, which sweeps what an earlier one has left, and its worker.
+    /// Starts a guard, which removes its predecessor's leftover addresses, and its worker.
     pub fn start_guard(&mut self, node: usize) {
         if self.nodes[node].guard.is_some() {
             return;
@@ -224,7 +212,8 @@ impl World {
         let lost = if self.dice.chance(100) { self.dice.below(20 * TTL) } else { 0 };
         let (now, options) = (self.now, self.options);
         self.nodes[node].start_guard(now, lost, &options);
-        // A kernel before 5.18 marks no address, and the list of them may be lost with the power: then nothing is found.
+        // Kernels before 5.18 cannot tag addresses, and a power loss may lose the list of them. The
+        // guard then finds nothing.
         if options.product.removal_at_start && self.dice.chance(700) {
             self.nodes[node].kernel.clear();
         }
@@ -238,7 +227,7 @@ impl World {
         self.after(delay, Event::WorkerUp(node, start));
     }
 
-    /// The worker ends beside its guard, and another one is there after `down`.
+    /// Kills only the worker, and restarts it after `down`.
     pub fn kill_worker(&mut self, node: usize, down: Nanos) {
         self.nodes[node].worker = false;
         self.log.crashed(node);
@@ -265,14 +254,14 @@ impl World {
         self.hear_of_newest_rules(node);
     }
 
-    /// Tells the guard that runs now, later.
+    /// Schedules input for the current guard incarnation.
     pub fn for_guard(&mut self, node: usize, delay: Nanos, input: LeaseEvent) {
         if let Some(incarnation) = self.nodes[node].guard.as_ref().map(|guard| guard.incarnation) {
             self.after(delay, Event::For { node, incarnation, input });
         }
     }
 
-    /// The guard and its worker end. With `power`, the kernel does too.
+    /// Kills the guard and the worker. With `power`, the kernel state is lost too.
     pub fn crash(&mut self, node: usize, power: bool) {
         self.done_for_the_dead(node);
         self.nodes[node].guard = None;
@@ -286,7 +275,7 @@ impl World {
         }
     }
 
-    /// The guard was told to stop, and has had its time to retire. It takes off what is left.
+    /// Ends a graceful shutdown by removing any remaining addresses.
     fn end_guard(&mut self, node: usize, incarnation: u64) {
         if !self.runs(node, incarnation) {
             return;
@@ -299,7 +288,7 @@ impl World {
         self.crash(node, false);
     }
 
-    /// The guard process stops for a while.
+    /// Pauses the guard process for `time`.
     pub fn pause(&mut self, node: usize, time: Nanos) {
         if let Some(guard) = self.nodes[node].guard.as_mut() {
             guard.paused = true;
@@ -307,7 +296,7 @@ impl World {
         }
     }
 
-    /// The guard process goes on and finds what has come meanwhile.
+    /// Resumes the guard, which then handles its queued input.
     pub fn resume(&mut self, node: usize) {
         let now = self.nodes[node].clock.now(self.now);
         let Some(guard) = self.nodes[node].guard.as_mut().filter(|guard| guard.paused) else { return };
@@ -316,7 +305,7 @@ impl World {
         self.go_on(node);
     }
 
-    /// Tells the guard of `node` something now, or as soon as its loop turns.
+    /// Queues input for the guard, and runs it if it is not paused.
     pub fn input(&mut self, node: usize, input: LeaseEvent) {
         let Some(guard) = self.nodes[node].guard.as_mut() else { return };
         if guard.inbox.len() < SOCKET_DEPTH || !matches!(input, LeaseEvent::Heard { .. }) {
@@ -325,7 +314,7 @@ impl World {
         self.go_on(node);
     }
 
-    /// A datagram from the guard of `from`.
+    /// Sends a datagram from the guard of `from`.
     pub(super) fn send(&mut self, from: usize, to: NodeId, message: LeaseMessage) {
         if self.options.liar {
             self.overhear(from, to, &message);
@@ -342,7 +331,8 @@ impl World {
         }
     }
 
-    /// The worker of `node` stores a log. By the order of knowing, its guard knows the membership first; says whether it is stored.
+    /// Stores a log on `node`, after its guard has learned the membership. Returns false if it
+    /// cannot.
     pub fn store(&mut self, node: usize, entries: Vec<Entry>) -> bool {
         let membership: LeaseMembership = membership_of(&entries);
         if !self.nodes[node].has_worker() {
@@ -362,7 +352,7 @@ impl World {
         true
     }
 
-    /// What happens without the order of knowing: the guard hears of it some time later.
+    /// Delays the membership update to the guard, as happens with `guard_learns_first` off.
     fn tell_late(&mut self, node: usize, membership: LeaseMembership) {
         let lag = self.dice.below(10 * TTL);
         let Some(guard) = self.nodes[node].guard.as_mut() else { return };

@@ -1,4 +1,4 @@
-//! Makes up values of any `Deserialize` type until every enum variant and option in it has appeared.
+//! Generates values of any `Deserialize` type until every enum variant and option has appeared.
 
 use serde::de::{
     DeserializeOwned, DeserializeSeed, Deserializer, EnumAccess, Error as _, IntoDeserializer, MapAccess, SeqAccess,

@@ -45,7 +45,7 @@ fn address(node: u8) -> SocketAddr {
     ([192, 0, 2, node], 7400).into()
 }
 
-/// The datagrams of two nodes that meet: signed, a notice, signed again, and paired in both directions.
+/// The datagrams of a handshake: signed, a notice, signed again, then paired in both directions.
 fn handshake(kind: datagram::Kind) -> Vec<Vec<u8>> {
     let ring = KeyRing { primary: Some(KeyId(1)), keys: [(KeyId(1), Secret::new([3; 32]))].into(), ..KeyRing::default() };
     let members = [1, 2].map(|node| (NodeId(node.into()), (address(node), node_key(node).public()))).into();

@@ -1,4 +1,4 @@
-//! Backup files that earlier builds wrote open with their whole content.
+//! Backups written by earlier builds open with their full content.
 
 use crate::{
     members::Backup,

@@ -1,6 +1,5 @@
-//! Commands, flags, routes, JSON, event kinds and configuration keys of a release still exist.
-//!
-//! `tests/released_commands.rs` checks the output and exit codes of the commands.
+//! Every command, flag, route, JSON field, event kind and configuration key of a release still
+//! exists. A separate test replays the commands to check their output and exit codes.
 
 use crate::{
     api::{
@@ -113,7 +112,7 @@ async fn routes_exist_and_accept_recorded_requests() {
     }
 }
 
-/// Decodes a response into today's type and encodes it again: a field that the type lost is gone.
+/// Round-trips a response through the current type, which drops any field that the type has lost.
 fn response_losses(exchange: &Exchange) -> Vec<String> {
     fn through<T: Serialize + DeserializeOwned>(json: Value) -> serde_json::Result<Value> {
         serde_json::to_value(serde_json::from_value::<T>(json)?)

@@ -1,4 +1,4 @@
-//! Finds a field or variant that was added to a replicated type without a line in `link::levels`.
+//! Detects a field or variant that was added to a replicated type without an entry in `ADDITIONS`.
 
 use super::message_problems;
 use crate::{

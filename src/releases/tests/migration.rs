@@ -1,4 +1,4 @@
-//! The conversion of a log of 2ff94a5: what it keeps, and what crashes and bad input leave behind.
+//! Conversion of a 2ff94a5 log: what it preserves, and how it survives crashes and bad input.
 
 use super::state::{data_dir, open};
 use crate::{

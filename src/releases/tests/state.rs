@@ -31,7 +31,7 @@ impl MembershipObserver for NoGuard {
     }
 }
 
-/// What a node has after it has opened its log and applied the committed entries.
+/// A node's state after opening its log and applying the committed entries.
 #[derive(PartialEq, Debug)]
 pub(super) struct Opened {
     pub(super) vote: Vote,
@@ -147,7 +147,7 @@ fn check_log(release: &Path, fixture: &Path, opened: &Opened) {
     assert_none(fixture, problems);
 }
 
-/// The files beside the log. The original sysctls are checked in `kernel::io::settings`.
+/// Checks the files beside the log. The saved sysctls are tested with the dataplane.
 fn check_files(dir: &Path, state: &ClusterState) {
     let me = &state.nodes[&NodeIdentity::load(dir).unwrap().unwrap().name];
     assert_eq!(files::node_key(dir).unwrap().public(), me.key);

@@ -1,4 +1,4 @@
-//! The agent of one member: it runs the product's observers, and judges its own vote.
+//! One member's agent, which runs the real observers and abstention logic.
 
 use super::{
     Millis,
@@ -29,20 +29,20 @@ use std::{
     time::Duration,
 };
 
-/// Of a thousand probes that a server would answer so many get lost,
+/// Per mille of probes to a healthy server that are lost.
 const LOST: u64 = 30;
-/// and none of so many after that: two failures in a row are no accident.
+/// No probe is lost for this many after a loss, so two failures in a row are never accidental.
 const SPARED: u8 = 3;
-/// The longest time in which a server answers.
+/// Maximum response time of a server.
 const ANSWER: Millis = 40;
-/// An answer may be read so long after the timeout, and counts.
+/// A response read this long after the timeout still counts.
 const GRACE: Millis = 50;
 
 struct Watched {
     /// The number of the first probe that counts.
     first: u64,
     observer: Observer,
-    /// So many probes do not get lost.
+    /// Remaining probes that cannot be lost.
     spared: u8,
 }
 
@@ -50,18 +50,18 @@ struct Probe {
     target: Target,
     number: u64,
     ends: Millis,
-    /// When its timeout is over.
+    /// The probe's timeout.
     until: Millis,
     result: ProbeResult,
 }
 
-/// The process, which forgets everything when it ends.
+/// The agent process, which loses all state when it exits.
 pub(super) struct Agent {
     pub words: Words,
-    /// Counts what is new in `words`.
+    /// Counts changes to the received gossip.
     pub news: u64,
     pub damping: Damping,
-    /// It stands still until then.
+    /// The process is stalled until this time.
     pub wakes: Millis,
     me: NodeName,
     pub state: Arc<ClusterState>,
@@ -73,20 +73,20 @@ pub(super) struct Agent {
     probes_begun: u64,
     pub own: Observations,
     pub director: Director,
-    /// `own` or what it is worth has changed.
+    /// The agent's own results, or their validity, have changed.
     pub has_found: bool,
     alarms: BTreeMap<Target, BTreeSet<Alarm>>,
     live: BTreeSet<NodeName>,
-    /// No server answers it.
+    /// No server responds to it.
     pub is_blind: bool,
-    /// It cannot ask where a check reads a file.
+    /// File checks cannot run here.
     pub lacks_files: bool,
     lateness: Lateness,
     runs_late: bool,
     vote: OwnVote,
-    /// Something has changed that decides what it observes, and whether that counts.
+    /// An input to its assignments or its abstention has changed.
     is_stale: bool,
-    /// What it said last, and when it says that again.
+    /// Its last published report, and when to resend it.
     pub said: Arc<Said>,
     pub repeats: Millis,
 }
@@ -122,7 +122,7 @@ impl Agent {
         }
     }
 
-    /// Takes in what a member says.
+    /// Receives a member's report.
     pub fn hear(&mut self, from: &NodeName, word: Word) {
         if self.words.hear(from, word) {
             self.news += 1;
@@ -130,7 +130,7 @@ impl Agent {
         }
     }
 
-    /// Takes in the rules that it knows of.
+    /// Updates the agent's copy of the replicated state.
     pub fn take_state(&mut self, state: Arc<ClusterState>, now: BootInstant) {
         self.is_stale |= self.state.revision != state.revision;
         self.state = state;
@@ -141,7 +141,7 @@ impl Agent {
         self.has_found |= numberings.step(now);
     }
 
-    /// What follows from what others say, as the product's fan-out and health tasks have it.
+    /// Reacts to received gossip, as the real dispatch and health tasks do.
     pub fn look(&mut self, now: BothClocks, around: &mut Surroundings) {
         let live = self.words.live(around.now);
         let is_due = self.vote.deadline().is_some_and(|at| at <= now.boot);
@@ -176,7 +176,7 @@ impl Agent {
         self.has_found |= self.vote.step(&findings, now);
     }
 
-    /// What it finds, as the others are told of it.
+    /// Its results as published to other members.
     pub fn told(&self) -> Observations {
         self.vote.told(&self.own).collect()
     }
@@ -221,7 +221,7 @@ impl Agent {
         due.iter().for_each(|(_, target)| self.step(target, ObserverEvent::Due, now, around));
     }
 
-    /// Takes in the ends of probes.
+    /// Processes finished probes.
     pub fn take_answers(&mut self, now: BothClocks, around: &mut Surroundings) {
         let ended: Vec<Probe> = self.probes.extract_if(.., |probe| probe.ends <= around.now).collect();
         for Probe { target, number, until, mut result, .. } in ended {
@@ -264,12 +264,13 @@ impl Agent {
 }
 
 impl Watched {
-    /// What comes of a probe that starts now.
+    /// The result of a probe that starts now.
     fn ask(&mut self, patience: Duration, replaces: bool, is_blind: bool, around: &mut Surroundings) -> ProbeResult {
         let Assignment { address, check, .. } = &**self.observer.assignment();
         let server = &around.servers[address];
         let mut answers = server.is_up && !is_blind;
-        // After the end of a server's agent one failure is enough for the product, so that one lost packet may cost the server. That is meant so.
+        // After a server's agent dies, one failure suffices by design, so a lost packet could eject
+        // the server.
         if answers && !replaces {
             answers = self.spared > 0 || !around.dice.chance(LOST);
             self.spared = if answers { self.spared.saturating_sub(1) } else { SPARED };

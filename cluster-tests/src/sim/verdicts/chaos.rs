@@ -1,4 +1,4 @@
-//! What goes wrong, and is put right. All by chance.
+//! Random faults and recoveries.
 
 use super::{
     Cluster,
@@ -6,13 +6,13 @@ use super::{
 };
 use std::net::SocketAddr;
 
-/// So many members do not observe as they should at a time,
+/// Maximum faulty observers at a time.
 const FAULTY: usize = 2;
-/// and so many are off, unless members only crash.
+/// Maximum stopped members at a time, unless crashes are the only fault.
 const OFF: usize = 2;
 
 impl Cluster {
-    /// One thing goes wrong, or is put right.
+    /// Injects or heals one fault.
     pub(super) fn mishap(&mut self) {
         let now = self.around.now;
         let member = self.around.dice.below(self.members.len() as u64) as usize;
@@ -68,7 +68,7 @@ impl Cluster {
 
     fn any_server(&mut self) -> SocketAddr {
         let all: Vec<SocketAddr> = self.around.servers.keys().copied().collect();
-        self.around.dice.pick(&all).expect("the rules always have servers")
+        self.around.dice.pick(&all).expect("the configuration always has servers")
     }
 
     fn change_conduct(&mut self, member: usize) {
@@ -96,7 +96,7 @@ impl Cluster {
         }
     }
 
-    /// One at a time is cut off from all others.
+    /// At most one member is partitioned at a time.
     fn cut_off_or_heal(&mut self, member: usize) {
         let now = self.around.now;
         if let Some(back) = self.members.iter_mut().find(|member| member.is_cut_off) {

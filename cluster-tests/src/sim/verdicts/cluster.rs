@@ -1,4 +1,4 @@
-//! The simulated cluster: its members and rules, and what happens in each step.
+//! The simulated cluster and its main loop.
 
 use super::{
     Findings, Millis, VerdictRules, Violated,
@@ -17,44 +17,41 @@ use lvs_agent::{
 };
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
 
-/// A step of the simulation.
 const STEP: Millis = 10;
-/// When it begins, so that there is a time before it.
+/// The start time, offset so that earlier times can be computed.
 pub(super) const BEGINNING: Millis = 1_000_000;
-/// What holds is looked at so often.
+/// The interval between invariant checks.
 const LOOK: Millis = 100;
 
-/// One cluster.
 pub struct Cluster {
     pub(super) rules: VerdictRules,
-    /// Members only die, restart or are cut off; none lies. The pool invariant is checked.
+    /// Members only crash, restart or are partitioned, and never lie. Enables the pool invariant.
     pub(super) crashes_only: bool,
     pub(super) around: Surroundings,
     pub(super) members: Vec<Member>,
     pub(super) gossip: Gossip,
-    /// The replicated state.
     pub(super) state: Arc<ClusterState>,
-    /// Where each target is asked.
+    /// The address at which each target is probed.
     pub(super) asked_at: BTreeMap<Target, SocketAddr>,
     pub(super) port: u16,
     pub(super) witnesses: u8,
     pub(super) leadership: Leadership,
     pub(super) history: VerdictHistory,
-    /// A server that comes and goes: which, when next, how often, and until when.
+    /// A flapping server: its address, next flip, period and end time.
     pub(super) flapping: Option<(SocketAddr, Millis, Millis, Millis)>,
     pub(super) violated: Option<Violated>,
     pub(super) findings: Findings,
 }
 
 impl Cluster {
-    /// Two or three directors and some real servers that are members, all of them honest. All servers are up.
+    /// Two or three directors and some real servers as members. All start honest and healthy.
     pub fn new(seed: u64, rules: VerdictRules) -> Self {
         let mut dice = Dice::new(seed);
         let members = (dice.between(2, 3), dice.between(3, 5));
         Self::with_members(dice, members, rules, false)
     }
 
-    /// Two or three directors and up to three other members, any number of which may die.
+    /// Two or three directors and up to three other members, any number of which may crash.
     pub fn crashing(seed: u64, rules: VerdictRules) -> Self {
         let mut dice = Dice::new(seed);
         let members = (dice.between(2, 3), dice.pick(&[0, 0, 1, 3]).unwrap_or(0));
@@ -68,7 +65,7 @@ impl Cluster {
             .collect();
         let mut state = ClusterState::default();
         for node in &nodes {
-            state.apply(node).expect("each has a name and an address of its own");
+            state.apply(node).expect("names and addresses are unique");
         }
         let around = Surroundings { now: BEGINNING, dice, servers: Servers::new(), states: Vec::new() };
         let mut cluster = Self {
@@ -93,7 +90,7 @@ impl Cluster {
         cluster
     }
 
-    /// Lets things go wrong, and right again, for so long.
+    /// Injects and heals faults for `duration`.
     ///
     /// # Errors
     /// The first violation.
@@ -114,7 +111,7 @@ impl Cluster {
         Ok(self.findings)
     }
 
-    /// The rules for the present port and number of witnesses are applied.
+    /// Applies the configuration for the current port and witness count.
     pub(super) fn apply_rules(&mut self) {
         let now = self.around.now;
         let rules = rule_set(self.port, self.witnesses, &self.state);
@@ -170,7 +167,7 @@ impl Cluster {
         }
     }
 
-    /// A server that was up is down, or the other way round.
+    /// Flips a server between up and down.
     pub(super) fn turn_server(&mut self, address: SocketAddr) {
         let now = self.around.now;
         if let Some(server) = self.around.servers.get_mut(&address) {
@@ -183,8 +180,8 @@ fn joined(kind: &str, number: u64, role: Role) -> Command {
     let first = if role == Role::Director { 10 } else { 20 };
     let last = first + number as u8;
     Command::NodeJoined(Joining {
-        name: format!("{kind}{number}").parse().expect("a letter and a number are a name"),
-        roles: Roles::new([role]).expect("one is enough"),
+        name: format!("{kind}{number}").parse().expect("valid name"),
+        roles: Roles::new([role]).expect("not empty"),
         addr: SocketAddr::from(([10, 0, 0, last], 7400)),
         zone: None,
         key: PublicKey([last; 32]),
@@ -193,7 +190,7 @@ fn joined(kind: &str, number: u64, role: Role) -> Command {
     })
 }
 
-/// Two services: `web` with the default floor, and `app` with a sorry server. No agent runs on `x1`.
+/// Two services: `web` with the default floor, and `app` with a sorry server. `x1` is agentless.
 fn rule_set(port: u16, witnesses: u8, state: &ClusterState) -> RuleSet {
     let server = |(name, last): (&str, u8)| {
         let agentless = state.node_at([10, 0, 0, last].into()).is_none();
@@ -211,5 +208,5 @@ fn rule_set(port: u16, witnesses: u8, state: &ClusterState) -> RuleSet {
         service("app", port + 1_000, "type = \"file\"\npath = \"/run/weight/{server}\"", &[("r2", 22), ("r3", 23)]),
         "[service.sorry_server]\naddress = \"10.0.0.99\"\n".to_owned(),
     ];
-    cluster::parse("the simulated rules", &text.concat()).expect("the text is a cluster file")
+    cluster::parse("the simulated rules", &text.concat()).expect("valid cluster file")
 }

@@ -1,4 +1,4 @@
-//! What members tell each other of servers. Words are delayed, get lost and overtake each other; they are said again and again.
+//! Simulated gossip of health results. Messages are delayed, lost, reordered and resent.
 
 use super::Millis;
 use crate::sim::dice::Dice;
@@ -13,13 +13,13 @@ use std::{
     sync::Arc,
 };
 
-/// A member of which nothing was heard for so long counts as dead.
+/// A member counts as dead after this long without a message.
 const SILENT_AFTER: Millis = 3_000;
 
-/// What one member finds, or says that it finds.
+/// One member's real or claimed results.
 pub(super) type Observations = BTreeMap<Target, Observation>;
 
-/// What one member says that it finds, and the same as gossip has it: words and bits.
+/// A member's results, both in full and in gossip's compact form.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Said {
     pub all: Observations,
@@ -34,28 +34,28 @@ impl Said {
     }
 }
 
-/// All that one member says.
+/// One gossip message.
 #[derive(Clone, Debug)]
 pub(super) struct Word {
-    /// Grows with each change.
+    /// Increases with each change.
     pub version: u64,
-    /// When it was heard last.
+    /// When it was last received.
     pub heard: Millis,
     pub said: Arc<Said>,
 }
 
-/// What one member has heard last of each, itself included.
+/// The latest message from each member, including this one.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Words {
     heard: BTreeMap<NodeName, Word>,
-    /// By which it reads bits.
+    /// Used to decode the bitmaps.
     pub numberings: Numberings,
-    /// There are no bits: all is said in words.
+    /// Use full records instead of bitmaps.
     pub is_spelt_out: bool,
 }
 
 impl Words {
-    /// Takes in a word, unless a newer one is known. Returns whether it says something new.
+    /// Stores a message unless a newer one is known. Returns true if it is new.
     pub fn hear(&mut self, from: &NodeName, word: Word) -> bool {
         let known = self.heard.get(from).map(|known| known.version);
         if known.is_some_and(|known| known > word.version) {
@@ -66,7 +66,7 @@ impl Words {
         is_new
     }
 
-    /// As the product has them.
+    /// The reports in the form that the agent uses.
     pub fn reports(&self, now: Millis) -> ObserverReports<'_> {
         let reports = self.heard.iter().map(|(name, word)| {
             let Said { all, words, found_up } = &*word.said;
@@ -77,12 +77,12 @@ impl Words {
         reports.collect()
     }
 
-    /// Who is heard.
+    /// The reachable members.
     pub fn live(&self, now: Millis) -> BTreeSet<NodeName> {
         self.heard.iter().filter(|(_, word)| is_live(word, now)).map(|(name, _)| name.clone()).collect()
     }
 
-    /// All words, to be falsified.
+    /// All messages, for falsification.
     pub fn all_mut(&mut self) -> impl Iterator<Item = &mut Word> {
         self.heard.values_mut()
     }
@@ -92,10 +92,10 @@ fn is_live(word: &Word, now: Millis) -> bool {
     now.saturating_sub(word.heard) < SILENT_AFTER
 }
 
-/// A word on its way.
+/// A message in flight.
 #[derive(Clone, Debug)]
 pub(super) struct Arrival {
-    /// The member's place among all.
+    /// The receiver's index.
     pub to: usize,
     pub from: NodeName,
     pub word: Word,
@@ -104,9 +104,9 @@ pub(super) struct Arrival {
 /// The network between members.
 #[derive(Debug)]
 pub(super) struct Gossip {
-    /// Of a thousand words so many get lost.
+    /// Per mille of messages lost.
     pub loss: u64,
-    /// The longest delay.
+    /// The maximum delay.
     pub delay: Millis,
     under_way: BTreeMap<Millis, Vec<Arrival>>,
 }
@@ -122,7 +122,7 @@ impl Gossip {
         }
     }
 
-    /// What has arrived up to `now`.
+    /// Removes and returns the messages that have arrived by `now`.
     pub fn arrived(&mut self, now: Millis) -> Vec<Arrival> {
         let later = self.under_way.split_off(&(now + 1));
         std::mem::replace(&mut self.under_way, later).into_values().flatten().collect()

@@ -1,11 +1,18 @@
 //! Invariants that hold for a server while a majority of its observers is honest, whatever the rest
 //! report. Observers that cannot probe, or are lost, do not count.
 //!
-//! 1. **The leader decides nothing that has not been so lately**, also while honest observers are not heard.
-//! 2. **The committed verdict is what is so**, once that has been so for a while, and a majority of honest observers and the leader have been there as long. A
-//!    server that comes and goes is kept out for longer.
-//! 3. **The verdict does not change more often than damping allows,** unless the pool needs the server.
-//! 4. **The weight that directors give it is no other than it has had lately.** While that changes it may be one in between: honest observers differ then.
+//! **Validity:** the leader only decides a state that the server has had recently, even while
+//! honest observers are unreachable.
+//!
+//! **Convergence:** the committed verdict matches the true state once that state, an honest
+//! majority and the leader have all been stable for a while. A flapping server is held down for
+//! longer.
+//!
+//! **Damping:** the verdict changes no more often than damping allows, unless the pool needs the
+//! server.
+//!
+//! **Weight:** the effective weight lies within the server's recent weights. Honest observers
+//! disagree during a change, so it may be an intermediate value.
 
 use super::{Cluster, Millis, Violated, Violation, cluster::BEGINNING, liar::Conduct, member::Member, surroundings::Server};
 use lvs_agent::{
@@ -14,16 +21,16 @@ use lvs_agent::{
 };
 use std::collections::BTreeMap;
 
-/// What observers find may be so old: a whole row of probes, some of which get lost, and gossip.
+/// Maximum age of a result: a full run of probes, some of them lost, plus gossip delay.
 const LATELY: Millis = 8_000;
-/// Within this time a change is committed.
+/// A change must be committed within this time.
 const WITHIN: Millis = 8_000;
-/// For so long damping keeps a server out that is up.
+/// Damping holds a healthy server down for at most this long.
 const KEPT_OUT: Millis = 60_000;
-/// So many changes of a verdict take at least this time, a little less than a minute by clocks that differ.
+/// This many verdict changes take at least this long: a minute, less clock drift.
 const CHANGES: (usize, Millis) = (9, 59_000);
 
-/// When each committed verdict has changed.
+/// The times at which each committed verdict changed.
 #[derive(Debug, Default)]
 pub(super) struct VerdictHistory(BTreeMap<Target, Vec<Millis>>);
 
@@ -32,19 +39,18 @@ impl VerdictHistory {
         self.0.entry(target.clone()).or_default().push(now);
     }
 
-    /// What was counted of a target counts no longer: another server is asked.
+    /// Resets a target's history, because it now refers to another server.
     pub fn forget(&mut self, target: &Target) {
         self.0.remove(target);
     }
 
-    /// The same, of all.
     pub fn forget_all(&mut self) {
         self.0.clear();
     }
 }
 
 impl Member {
-    /// Since when it observes honestly and is heard, if it does and is.
+    /// Since when the member has been honest and reachable, if it is.
     fn honest_since(&self) -> Option<Millis> {
         (self.conduct == Conduct::Honest && self.is_there()).then_some(self.behaves_since.max(self.there_since))
     }
@@ -59,7 +65,7 @@ impl Cluster {
         self.around.servers.get(self.asked_at.get(target)?)
     }
 
-    /// The first: of each decision of the leader.
+    /// Checks validity for one decision of the leader.
     pub(super) fn prove(&mut self, change: &VerdictChange) {
         let since = self.around.now - LATELY;
         let Some(observers) = self.leadership.observers.get(&change.target) else { return };
@@ -75,10 +81,10 @@ impl Cluster {
         }
     }
 
-    /// The second and the fourth.
+    /// Checks convergence and weight.
     pub(super) fn check(&mut self) {
         let Some(led) = self.leadership.leader.and_then(|leader| self.members[leader].honest_since()) else { return };
-        // How many observers there are follows from the rules.
+        // The number of observers depends on the configuration.
         let ruled = self.around.states.last().map_or(0, |(since, _)| *since);
         let led = led.max(self.leadership.since).max(ruled);
         let mut found = Vec::new();
@@ -100,14 +106,15 @@ impl Cluster {
         found.iter().for_each(|(what, target)| self.violates(*what, target));
     }
 
-    /// For how long nothing has kept the verdict on a server from being what it is to be.
+    /// How long nothing has prevented the correct verdict.
     fn steady_for(&self, target: &Target, observers: &BTreeMap<NodeName, Millis>, led: Millis) -> Option<Millis> {
         let since = led.max(self.honest_majority_since(target, observers)?).max(self.server(target)?.changed);
         self.around.now.checked_sub(since)
     }
 
-    /// Since when a majority of observers is honest, heard and not late, if it is. `observers`: since when each is one. It may be a time to come: one that ran
-    /// late has its vote for down back only after a while. That it finds a server up always counts.
+    /// Since when a majority of the observers has been honest, reachable and not lagging.
+    /// `observers` holds the time at which each became one. The result may lie in the future,
+    /// because a lagging observer regains its down vote only after a delay. Up votes always count.
     pub(super) fn honest_majority_since(&self, target: &Target, observers: &BTreeMap<NodeName, Millis>) -> Option<Millis> {
         let is_up = self.server(target).is_some_and(|server| server.is_up);
         let honest = |observer: &NodeName| {
@@ -118,11 +125,11 @@ impl Cluster {
         let each = observers.iter().filter_map(|(observer, since)| Some(honest(observer)?.max(*since)));
         let mut each: Vec<Millis> = each.collect();
         each.sort_unstable();
-        // So many make a majority of all.
+        // The time at which a majority was reached.
         each.get(observers.len() / 2).copied()
     }
 
-    /// For how long the committed verdict may be what it is; `None`: it is right.
+    /// How long the committed verdict may stay wrong; `None` if it is right.
     fn wrong_for(&self, target: &Target) -> Option<Millis> {
         let is_up = self.server(target)?.is_up;
         match self.state.verdicts.get(target) {
@@ -143,7 +150,7 @@ impl Cluster {
         told.is_some_and(|weight| server.weights(self.around.now - LATELY).contains(&weight.0))
     }
 
-    /// The third.
+    /// Checks damping.
     pub(super) fn check_changes(&mut self) {
         let (most, lasts) = CHANGES;
         let is_too_often = |changes: &Vec<Millis>| changes.windows(most).any(|some| some[most - 1] - some[0] < lasts);

@@ -1,4 +1,4 @@
-//! The leader's part: what the product's verdict task does, with Raft made up. Which rules are off shows here.
+//! The leader's verdict task on top of a simulated Raft. Disabled rules take effect here.
 
 use super::{Cluster, Millis, gossip::Words, liar::Conduct, member::Member, pools::all_in_place};
 use lvs_agent::{
@@ -17,24 +17,25 @@ use std::{
     sync::Arc,
 };
 
-/// Damping goes by what has changed in this time.
+/// The window of changes that damping considers.
 const MEMORY: Millis = 60_000;
 
-/// Who leads, and what it knows.
+/// The current leader and its state.
 pub(super) struct Leadership {
-    /// The member's place among all; `None`: there is no leader.
+    /// The leader's index.
     pub leader: Option<usize>,
-    /// Since when, or when there is one again.
+    /// When it was elected, or the earliest time of the next election.
     pub since: Millis,
-    /// Who observes each target as the leader has it, and since when. Who says that it cannot ask is not among them.
+    /// Each target's observers and since when, excluding those that cannot run the check.
     pub observers: BTreeMap<Target, BTreeMap<NodeName, Millis>>,
     known: KnownObservers,
     lost: LostObservers,
-    /// What it has proposed, and when that is committed.
+    /// The pending proposal and its commit time.
     proposed: Option<(Millis, Vec<VerdictChange>)>,
-    /// What it looked at last: news, who was heard, revision and changes of the verdicts.
+    /// The inputs at the last evaluation: gossip changes, live members, revision and verdict
+    /// changes.
     seen: Option<(u64, BTreeSet<NodeName>, u64, u64)>,
-    /// When what is held back is due.
+    /// When a held-back change is due.
     again: Option<BootInstant>,
 }
 
@@ -53,13 +54,13 @@ impl Leadership {
     }
 }
 
-/// One that lies is never elected: Raft has to do with members that stop, not with those that lie.
+/// Liars are never elected: Raft tolerates crashes, not Byzantine faults.
 fn can_lead(member: &Member) -> bool {
     member.is_there() && !matches!(member.conduct, Conduct::Lies(_))
 }
 
 impl Cluster {
-    /// The leader looks, proposes and commits; without one, another is elected.
+    /// Runs the leader for one step, or elects one.
     pub(super) fn lead(&mut self) {
         let now = self.around.now;
         let lacks_majority = || self.crashes_only && self.able_voters().len() * 2 <= self.voters();
@@ -102,7 +103,7 @@ impl Cluster {
         }
     }
 
-    /// The leader leads no longer. What it has proposed may be committed all the same.
+    /// Ends the leadership. A pending proposal may still commit.
     pub(super) fn depose(&mut self) {
         self.leadership.leader = None;
         self.leadership.since = self.around.now + self.around.dice.between(300, 1_500);
@@ -111,7 +112,7 @@ impl Cluster {
         }
     }
 
-    /// Of two members only the first votes.
+    /// In a two-member cluster only the first votes.
     fn voters(&self) -> usize {
         if self.members.len() == 2 { 1 } else { self.members.len() }
     }
@@ -128,13 +129,13 @@ impl Cluster {
         }
         let Some(leader) = self.around.dice.pick(&able) else { return };
         self.leadership = Leadership { leader: Some(leader), ..Leadership::new(now) };
-        // One that has started within the last minute does not know what had changed before.
+        // A leader that started within the last minute does not know about earlier changes.
         if now - self.members[leader].there_since < MEMORY {
             self.history.forget_all();
         }
     }
 
-    /// Takes in who observes each target, by what is really said.
+    /// Records each target's observers, from the unfalsified reports.
     fn note_observers(&mut self, words: &Words) {
         let (now, heard) = (self.around.now, words.reports(self.around.now));
         let witnesses = Witnesses::heard(&self.state, &heard);
@@ -148,7 +149,7 @@ impl Cluster {
             let observers: Vec<NodeName> =
                 ballots.map(|ballot| ballot.observer).filter(|name| !self.leadership.lost.names().contains(name)).collect();
             let former = self.leadership.observers.get(target);
-            // Where there are fewer, those that are honest may be a majority only from now on.
+            // With fewer observers, the honest ones may only now form a majority.
             let fewer = former.filter(|former| observers.len() < former.len());
             let earliest = fewer.map_or(0, |former| self.honest_majority_since(target, former).unwrap_or(now));
             let known = |observer: &NodeName| former?.get(observer).copied();
@@ -160,7 +161,7 @@ impl Cluster {
         self.leadership.observers = counted;
     }
 
-    /// What the leader would hear if the rules that are off were none.
+    /// Falsifies the leader's input to undo the disabled rules.
     fn falsified(&self, mut words: Words) -> Words {
         let asked = |target: &Target| {
             let service = self.state.rules.services.get(&target.service)?;
@@ -196,7 +197,7 @@ impl Cluster {
         known.map_or_else(|| observers_of_targets(&self.state, &witnesses), |known| TargetObservers::clone(&known))
     }
 
-    /// What a majority of the observers finds otherwise than the state has it.
+    /// The verdicts on which a majority of the observers disagrees with the state.
     fn decide(&self, words: &Words) -> Vec<VerdictChange> {
         let heard = words.reports(self.around.now);
         let observers = self.observers(&heard);
@@ -212,7 +213,7 @@ impl Cluster {
         changes.into_values().collect()
     }
 
-    /// The weights as a director has them that hears what the leader hears.
+    /// The weights that a director would compute from the leader's gossip view.
     pub(super) fn weights(&self, words: &Words) -> ToldWeights {
         let heard = words.reports(self.around.now);
         let mut observers = self.observers(&heard);
@@ -247,7 +248,7 @@ impl Cluster {
     }
 }
 
-/// As if `node` were the only observer of all that it observes.
+/// Makes `node` the only observer of everything that it observes.
 fn alone(node: &NodeName, observers: &TargetObservers) -> TargetObservers {
     let its = observers.iter().filter(|(_, chosen)| chosen.names.contains(node));
     let names = Shared::from(BTreeSet::from([node.clone()]));

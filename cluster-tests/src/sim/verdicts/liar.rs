@@ -1,4 +1,4 @@
-//! How members behave, and what those say that lie.
+//! Observer behaviours, including lies.
 
 use super::{Millis, gossip::Observations, surroundings::Surroundings};
 use lvs_agent::{
@@ -7,33 +7,30 @@ use lvs_agent::{
     verdict::{Finding, Observation, asked_if_checked, stable_hash},
 };
 
-/// How a member behaves as an observer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Conduct {
-    /// It says what it finds.
     Honest,
-    /// The same, and no server answers it.
+    /// Honest, but no server responds to it.
     Blind,
-    /// The same, and its process stands still again and again, so that it takes answers for late that are not.
+    /// Honest, but its process stalls repeatedly, so it mistakes timely responses for timeouts.
     Late,
-    /// It says what it likes, and makes up weights.
+    /// Reports arbitrary states and weights.
     Lies(Lie),
 }
 
-/// What a liar says.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Lie {
     /// All servers are down.
     Down,
-    /// All are up.
+    /// All servers are up.
     Up,
-    /// Now this, now that.
+    /// Random states.
     Flaps,
-    /// The contrary of what is so, as the answer to a former check.
+    /// The opposite of the true state, with the fingerprint of a previous check.
     Former,
 }
 
-/// All that a member may be.
+/// All faulty behaviours.
 pub(super) const FAULTS: [Conduct; 6] = [
     Conduct::Blind,
     Conduct::Late,
@@ -43,11 +40,12 @@ pub(super) const FAULTS: [Conduct; 6] = [
     Conduct::Lies(Lie::Former),
 ];
 
-/// For so long a liar says the same.
+/// A liar keeps its story for this long.
 const SAME: Millis = 1_700;
 
 impl Lie {
-    /// What `me` says of all servers but its own: against that one it is believed alone, as the product has it.
+    /// The false reports of `me`. Its own server is excluded, because a server's agent is trusted
+    /// on its own about it.
     pub fn words(self, me: &NodeName, state: &ClusterState, around: &Surroundings) -> Observations {
         let turn = around.now / SAME;
         let others =
@@ -74,7 +72,7 @@ impl Lie {
     }
 }
 
-/// What was asked of the target before, or what is asked.
+/// The fingerprint of the target's previous check, or else the current one.
 fn former(target: &Target, asked: u32, around: &Surroundings) -> u32 {
     let asked_then = |state: &ClusterState| {
         let service = state.rules.services.get(&target.service)?;

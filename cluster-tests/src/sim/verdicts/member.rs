@@ -1,4 +1,4 @@
-//! One member: clocks of its own, how it behaves, and what it says.
+//! A simulated member: its clocks, behaviour and gossip.
 
 use super::{
     Millis,
@@ -14,42 +14,42 @@ use lvs_agent::{
 };
 use std::{sync::Arc, time::Duration};
 
-/// Of a thousand turns of a late member, after how many it stands still.
+/// Per mille of a lagging member's turns that start a stall.
 const STANDSTILLS: u64 = 30;
-/// A member says everything again after this time.
+/// The interval for resending an unchanged report.
 const REPEATS: Millis = 250;
-/// A liar thinks so often about what it says.
+/// The interval at which a liar updates its report.
 const LIES_EVERY: Millis = 500;
-/// So long after its last standstills a late member may still find by its clock that it runs late: the 16 seconds of the product, a standstill and a probe's interval.
+/// How long after its last stall a member may still consider itself lagging: the agent's 16
+/// seconds, plus one stall and one probe interval.
 const LATE_FOR: Millis = 20_000;
 
-/// One member.
 pub(super) struct Member {
     pub name: NodeName,
     pub conduct: Conduct,
-    /// Since when it behaves so; 0: always.
+    /// When its current behaviour began; 0 means always.
     pub behaves_since: Millis,
-    /// Until then it may find that it runs late, so that it has no vote for down.
+    /// Until then it may consider itself lagging, and abstain from down votes.
     pub late_until: Millis,
     pub is_cut_off: bool,
-    /// Its machine lacks the files that the check of a service reads.
+    /// Its machine lacks the files that file checks read.
     pub lacks_files: bool,
-    /// Since when it runs and is not cut off, if it does and is not.
+    /// Since when it has been running and connected.
     pub there_since: Millis,
-    /// `None` while it is off.
+    /// `None` while stopped.
     pub agent: Option<Agent>,
     clock: MemberClock,
-    /// It hears so late of new rules.
+    /// The delay with which it learns of configuration changes.
     lag: Millis,
     version: u64,
 }
 
-/// Clocks that began elsewhere than others', and go faster or slower.
+/// Clocks with their own offset and drift.
 #[derive(Clone, Copy, Debug)]
 struct MemberClock {
     boot: Duration,
     unix: Duration,
-    /// In a second they gain so many microseconds, less a thousand.
+    /// Drift in microseconds per second, offset by 1,000.
     gains: u64,
 }
 
@@ -61,7 +61,7 @@ impl MemberClock {
 }
 
 impl Member {
-    /// A member that is honest and runs.
+    /// An honest, running member.
     pub fn new(name: NodeName, around: &mut Surroundings) -> Self {
         let dice = &mut around.dice;
         let clock = MemberClock {
@@ -87,7 +87,7 @@ impl Member {
         member
     }
 
-    /// Its agent starts, and knows nothing.
+    /// Starts the agent with empty state.
     pub fn start(&mut self, around: &Surroundings) {
         (self.there_since, self.late_until) = (around.now, 0);
         self.version += 1;
@@ -104,7 +104,7 @@ impl Member {
         }
     }
 
-    /// Its damping takes note of the committed verdicts.
+    /// Feeds the committed verdicts to its damping.
     pub fn note_verdicts(&mut self, state: &ClusterState, real: Millis) {
         let now = self.clock.now(real).boot;
         if let Some(agent) = &mut self.agent {
@@ -112,22 +112,21 @@ impl Member {
         }
     }
 
-    /// What its clocks show.
     pub fn clocks(&self, real: Millis) -> BothClocks {
         self.clock.now(real)
     }
 
-    /// Whether it runs and is heard.
+    /// True if it is running and connected.
     pub fn is_there(&self) -> bool {
         self.agent.is_some() && !self.is_cut_off
     }
 
     fn known_state(&self, around: &Surroundings) -> Arc<ClusterState> {
         let known = around.states.iter().rev().find(|(since, _)| since + self.lag <= around.now);
-        known.or(around.states.first()).map(|(_, state)| state.clone()).expect("there are rules from the beginning")
+        known.or(around.states.first()).map(|(_, state)| state.clone()).expect("there is an initial configuration")
     }
 
-    /// Does what is due. Returns what it says to all others now, if it says anything.
+    /// Does what is due, and returns the message to broadcast, if any.
     pub fn turn(&mut self, around: &mut Surroundings) -> Option<Word> {
         let (now, state) = (self.clock.now(around.now), self.known_state(around));
         let agent = self.agent.as_mut().filter(|agent| agent.wakes <= around.now)?;
@@ -157,7 +156,7 @@ impl Member {
         }
         agent.repeats = around.now + REPEATS;
         let word = Word { version: self.version, heard: around.now, said: agent.said.clone() };
-        // It always hears itself.
+        // A member always sees itself as live.
         agent.hear(&self.name, Word { heard: Millis::MAX, ..word.clone() });
         Some(word)
     }

@@ -1,8 +1,8 @@
-//! A seeded simulation of a cluster's verdicts: the product's own observers, votes, electorates, damping and replicated state, with clocks, gossip, probes, Raft
-//! and real servers made up. Members lie, are late, reach nobody, die and come back meanwhile.
+//! A deterministic simulation of health verdicts. It runs the real observers, voting, damping and
+//! replicated state against simulated clocks, gossip, probes, Raft and servers. Members lie, stall,
+//! lose connectivity, crash and restart.
 //!
-//! Everything follows from the seed, so a violation is a seed that can be run again. `invariant.rs`
-//! and `pools.rs` say what holds.
+//! A run is fully determined by its seed, so any violation can be replayed.
 
 mod agent;
 mod chaos;
@@ -19,34 +19,34 @@ pub use cluster::Cluster;
 
 use lvs_agent::rules::Target;
 
-/// Real time, in milliseconds.
+/// Simulator time in milliseconds.
 pub type Millis = u64;
 
-/// Which rules hold: with one of them off, a violation is to be found. The product has all of them; what it is told is falsified for the one that is off.
+/// Switching off any one rule must produce a violation. The agent always applies all rules, so a
+/// rule is switched off by falsifying its input.
 #[derive(Clone, Copy, Debug)]
 pub struct VerdictRules {
-    /// A node that is not heard has no vote.
+    /// An unreachable node has no vote.
     pub silence: bool,
-    /// A majority of the observers decides, not one of them.
+    /// A majority of the observers decides, not a single one.
     pub majority: bool,
-    /// Those that say that they cannot ask are not counted.
+    /// Observers that cannot run the check are not counted.
     pub able_only: bool,
-    /// What was found with a former check is no vote.
+    /// A result for a previous check is not a vote.
     pub fingerprint: bool,
-    /// A single failure is a suspicion, and no vote for down.
+    /// A single failure is only a suspicion, not a down vote.
     pub suspicion: bool,
-    /// A server that comes and goes is kept out for a while.
+    /// A flapping server is held down for a while.
     pub damping: bool,
-    /// Of the weights that observers tell the middle one counts, not that of one of them.
+    /// The median of the reported weights is used.
     pub middle: bool,
-    /// Members that do not observe a server tell no weight for it.
+    /// Only a server's observers report its weight.
     pub observers_only: bool,
     /// The majority is counted without lost observers.
     pub lost_observers: bool,
 }
 
 impl VerdictRules {
-    /// All of them.
     pub const ON: Self = Self {
         silence: true,
         majority: true,
@@ -60,49 +60,46 @@ impl VerdictRules {
     };
 }
 
-/// What must not be while a majority of a server's observers that can ask is honest.
+/// Invariants that must hold while a majority of a server's able observers is honest.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Violation {
-    /// The leader decides what has not been so lately.
+    /// The leader decided a state that the server has not had recently.
     WrongDecision,
-    /// The committed verdict is missing, or has long been another one than the server's state.
+    /// The committed verdict is missing or has been wrong for too long.
     NotCommitted,
     /// The verdict changes more often than damping allows.
     TooOften,
-    /// The weight that directors give the server is less or more than any that it has had lately.
+    /// The effective weight is outside the range of the server's recent weights.
     WrongWeight,
     /// A director sends clients to a dead server, the sorry server or nowhere while a server is healthy.
     DeadServer,
 }
 
-/// A violation was seen.
+/// The details of a violation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Violated {
-    /// Which.
     pub what: Violation,
-    /// Of which server.
     pub target: Target,
-    /// So long after the beginning.
+    /// Time since the start.
     pub after: Millis,
-    /// Who observed it then.
+    /// The server's observers at that time.
     pub observers: Vec<String>,
 }
 
-/// What a run has shown.
+/// The statistics of one run.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Findings {
-    /// Steps of the simulation.
     pub steps: u64,
-    /// Decisions that were compared with what was so.
+    /// Decisions checked against the true state.
     pub decisions: u64,
-    /// Committed verdicts that changed.
+    /// Committed verdict changes.
     pub changes: u64,
-    /// Looks at a committed verdict that had to be right, and was.
+    /// Checks that found a committed verdict correct.
     pub right: u64,
-    /// The longest time for which a verdict was not yet what it had to become, other than by damping.
+    /// The longest time that a verdict lagged behind the true state, excluding damping.
     pub slowest: Millis,
-    /// Pools that were compared with the healthy servers.
+    /// Pools checked against the healthy servers.
     pub pools: u64,
-    /// The longest time for which a pool was wrong after its servers had last changed.
+    /// The longest time that a pool stayed wrong after its servers last changed.
     pub slowest_pool: Millis,
 }

@@ -1,6 +1,7 @@
-//! The directors' pools, as the product computes them, and the pool invariant: once the servers of a
-//! service have not changed for [`RECOVERS`], a director sends clients only to healthy ones, if there
-//! are any. Members may die, restart and be cut off during that time, and leaders may change.
+//! Computes the directors' pools with the real code, and checks the pool invariant: once a
+//! service's servers have been stable for [`RECOVERS`], a director sends clients only to healthy
+//! ones, if there are any. Members may crash, restart and be partitioned meanwhile, and leaders may
+//! change.
 
 use super::{Cluster, Millis, Violation, member::Member};
 use lvs_agent::{
@@ -17,7 +18,7 @@ use std::{
     sync::Arc,
 };
 
-/// The time within which the invariant holds again, with the default check (docs/isolation.md).
+/// The recovery bound with default check settings (docs/health-checks.md).
 const RECOVERS: Millis = 15_000;
 /// The pools are computed at this interval.
 pub(super) const POOLS_EVERY: Millis = 500;
@@ -52,7 +53,7 @@ impl Cluster {
                 let healthy: BTreeSet<SocketAddr> =
                     servers.iter().filter(|(_, server)| server.is_up).map(|(at, _)| *at).collect();
                 let pool: BTreeSet<SocketAddr> = pools.iter().copied().filter(|at| at.port() == servers[0].0.port()).collect();
-                // A director that is cut off may not have the present rules.
+                // A partitioned director may not have the current configuration.
                 let has_rules = member
                     .agent
                     .as_ref()
@@ -87,7 +88,7 @@ fn pools_of(member: &mut Member, committed: &Arc<ClusterState>, is_led: bool, re
         director.state = Some(committed.clone());
     }
     let (state, reports) = (director.state.clone()?, agent.words.reports(real));
-    // The agent probes by its own copy of the rules.
+    // The agent probes according to its own copy of the configuration.
     if state.revision != agent.state.revision {
         return None;
     }

@@ -1,31 +1,31 @@
-//! What is outside of all members: time, chance, the rules, and what the real servers are, now and lately.
+//! The environment shared by all members: time, randomness, configuration and the true server
+//! states.
 
 use super::Millis;
 use crate::sim::dice::Dice;
 use lvs_agent::rules::ClusterState;
 use std::{collections::BTreeMap, net::SocketAddr, ops::RangeInclusive, sync::Arc};
 
-/// What is outside of all members.
 #[derive(Debug)]
 pub(super) struct Surroundings {
     pub now: Millis,
     pub dice: Dice,
     pub servers: Servers,
-    /// The state after each change of the rules, and when that was.
+    /// The state after each configuration change, with its time.
     pub states: Vec<(Millis, Arc<ClusterState>)>,
 }
 
-/// All of them, by the address at which they are asked.
+/// Servers by probe address.
 pub(super) type Servers = BTreeMap<SocketAddr, Server>;
 
-/// One of them.
+/// The true state of a server.
 #[derive(Clone, Debug)]
 pub(super) struct Server {
     pub is_up: bool,
-    /// Since when; 0: always.
+    /// The time of the last change; 0 if none.
     pub changed: Millis,
     pub weight: u16,
-    /// Former weights, and until when it had each.
+    /// Previous weights, each with the time at which it ended.
     former: Vec<(Millis, u16)>,
 }
 
@@ -45,12 +45,12 @@ impl Server {
         self.weight = weight;
     }
 
-    /// Whether it was up, or down, at any time from `since` on.
+    /// True if the server was in state `up` at any time since `since`.
     pub fn was(&self, up: bool, since: Millis) -> bool {
         self.is_up == up || self.changed >= since
     }
 
-    /// The least and the greatest weight that it has had from `since` on.
+    /// The range of its weights since `since`.
     pub fn weights(&self, since: Millis) -> RangeInclusive<u16> {
         let former = self.former.iter().filter(|(until, _)| *until >= since).map(|(_, weight)| *weight);
         former.fold(self.weight..=self.weight, |all, weight| weight.min(*all.start())..=weight.max(*all.end()))
