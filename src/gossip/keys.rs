@@ -1,26 +1,27 @@
-//! How a node's word is written as gossip keys and values, and read again. Short texts, one line each; what is not understood is left out.
+//! Encodes a node state as gossip keys and values, and parses them. Values are single short lines.
+//! Unknown or invalid entries are skipped.
 //!
 //! | key | value |
 //! |---|---|
-//! | `facts` | JSON of [`Facts`] |
-//! | `obs/SERVICE/SERVER` | `up\|suspect\|down\|unable\|late QUESTION SINCE_UNIX_MS REASON`, the first word followed by `:WEIGHT` where the check has told one |
-//! | `why/SERVICE/SERVER` | the typed notes of that observation, if it has any: see `notes.rs` |
-//! | `up`, `up/BLOCK` | the servers that are up and have no `obs`, a bit each: see `found_up.rs` |
+//! | `facts` | JSON of `NodeInfo` |
+//! | `obs/SERVICE/SERVER` | `up\|suspect\|down\|unable\|late FINGERPRINT SINCE_UNIX_MS REASON`; `:WEIGHT` follows the first word if the check reported one |
+//! | `why/SERVICE/SERVER` | typed notes of that observation, if any |
+//! | `up`, `up/BLOCK` | bitmap of the servers that are up and have no `obs` entry |
 //! | `place/VIP` | `yes` or `no WHY` |
-//! | `hold/VIP` | `held EPOCH SINCE_UNIX_MS`, `fallback SINCE_UNIX_MS`, `not-held` or `not-held WHY` |
-//! | `fit/VIP` | `FITNESS WHY`, there when a director is less fit for the group than others may be |
-//! | `off/VIP` | there when an administrator has moved the group away from a director, which does not take it back by itself |
+//! | `hold/VIP` | `held EPOCH SINCE_UNIX_MS`, `fallback SINCE_UNIX_MS`, `master PRIORITY SINCE_UNIX_MS`, `backup PRIORITY [MASTER]` or `not-held [WHY]` |
+//! | `fit/VIP` | `FITNESS WHY`, while the director is degraded for the group |
+//! | `off/VIP` | present if an administrator moved the group off this director, which then does not preempt |
 //! | `net` | JSON of [`NodeNetwork`] |
-//! | `vs` | `NAME…`: the sysctls that IPVS has on a director |
+//! | `vs` | `NAME…`: the IPVS sysctls that exist on a director |
 //! | `lan/INTERFACE` | `MAC NETWORK…` |
-//! | `arp/ADDRESS` | `MAC…`: who answers for a VIP of another node, there when that is not the holder alone |
-//! | `stale/ADDRESS` | `GATEWAY`, there when that gateway looks for a VIP of this node elsewhere |
-//! | `cond/N` | JSON of a condition that the node has found on its own machine |
-//! | `probe/KIND/NAME` | JSON of a part of its [`VipProbeReport`](crate::model::VipProbeReport) |
-//! | `rev` | the rules' revision |
-//! | `informed` | there when a director knows of some server whether it takes traffic |
-//! | `bye` | there when the node is stopping |
-//! | `sig` | `COUNTER SIGNATURE`, see `word.rs`; the last to be written at each change |
+//! | `arp/ADDRESS` | `MAC…` that answer for another node's VIP, unless only the holder does |
+//! | `stale/ADDRESS` | `GATEWAY` that has a stale neighbour entry for this node's VIP |
+//! | `cond/N` | JSON of a condition detected locally |
+//! | `probe/KIND/NAME` | JSON of one part of the `VipProbeReport` |
+//! | `rev` | revision of the cluster configuration |
+//! | `informed` | present once a director knows the health of at least one server |
+//! | `bye` | present while the node is stopping |
+//! | `sig` | `COUNTER SIGNATURE`; written last on every change |
 
 mod conditions;
 mod found_up;
@@ -36,22 +37,22 @@ use crate::{
 };
 use std::collections::BTreeMap;
 
-/// Longest value. chitchat sends a value in one datagram; one beyond 65 kB would block all later keys of its node.
+/// chitchat never splits a value, so one above 65 kB would block all later keys of its node.
 pub const MAX_VALUE_BYTES: usize = 2048;
-/// Most keys of one node that are read: a target each, and a few.
+/// Limit on keys read per node: one per target, plus a few.
 pub const MAX_KEYS: usize = 20_000;
-/// Longest reason or obstacle, in characters.
+/// Limit on the length of a reason, in characters.
 pub const MAX_REASON_CHARS: usize = 160;
 
-/// The key that says that its node is stopping and will be silent from now on.
+/// Announces that the node is stopping.
 pub const BYE: &str = "bye";
 const INFORMED: &str = "informed";
 /// The key of the signature over all others.
 pub const SIGNATURE: &str = "sig";
 
-/// A word as entries, and the keys whose values are too long to be published.
+/// Encodes a node state. Also returns the keys that were dropped because their values are too long.
 pub fn entries(word: &NodeState) -> (BTreeMap<String, String>, Vec<String>) {
-    let facts = serde_json::to_string(&word.facts).expect("facts are strings, numbers and lists");
+    let facts = serde_json::to_string(&word.facts).expect("node info is serialisable");
     let mut all = BTreeMap::from([("facts".to_owned(), facts), ("rev".to_owned(), word.revision.to_string())]);
     all.extend(word.informed.then(|| (INFORMED.to_owned(), String::new())));
     all.extend(word.observations.iter().map(|(target, seen)| (format!("obs/{target}"), observation_text(seen))));
@@ -73,16 +74,16 @@ pub fn entries(word: &NodeState) -> (BTreeMap<String, String>, Vec<String>) {
     (all, too_long)
 }
 
-/// What a node's entries say.
+/// A node's parsed entries.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Heard {
-    /// The word in them; `live` as the node itself knows it, so false only when it is stopping.
+    /// `live` is as reported by the node itself: false only while it is stopping.
     pub view: NodeView,
-    /// The first key that was not understood.
+    /// The first unknown or invalid key.
     pub junk: Option<String>,
 }
 
-/// Reads a node's entries.
+/// Parses a node's entries.
 pub fn read<'a>(entries: impl Iterator<Item = (&'a str, &'a str)>) -> Heard {
     let mut heard = Heard { view: NodeView { live: true, ..NodeView::default() }, junk: None };
     for (key, value) in entries.take(MAX_KEYS) {
@@ -100,7 +101,7 @@ fn read_entry(view: &mut NodeView, key: &str, value: &str) -> Option<()> {
         ["rev"] => view.revision = value.parse().ok()?,
         [BYE] => view.live = false,
         [INFORMED] => view.informed = true,
-        // Checked before anything is read.
+        // Verified before parsing.
         [SIGNATURE] => {}
         ["obs", service, server] => {
             let target = Target { service: service.parse().ok()?, server: server.parse().ok()? };
@@ -131,18 +132,18 @@ fn read_entry(view: &mut NodeView, key: &str, value: &str) -> Option<()> {
         ["net"] => {
             view.network = Some(serde_json::from_str::<NodeNetwork>(value).ok().filter(NodeNetwork::may_be_told)?);
         }
-        // After `net`, in the order of keys.
+        // Sorts after `net`, so the network is already set.
         ["vs"] => view.network.as_mut()?.ipvs_sysctls = value.split(' ').map(str::to_owned).collect(),
         [kind @ ("lan" | "arp" | "stale"), of] => neighbours::read_entry(&mut view.neighbours, kind, of, value)?,
         ["probe", kind, name] => vip_probes::read_entry(&mut view.vip_probes, kind, name, value)?,
         ["cond", _] => conditions::read_entry(&mut view.conditions, value)?,
-        // A key of a later version.
+        // A key from a newer version.
         _ => return None,
     }
     Some(())
 }
 
-/// One line that a terminal can be shown, of bounded length.
+/// Truncates text to one line that is safe to print on a terminal.
 fn one_line(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { ' ' } else { c }).take(MAX_REASON_CHARS).collect()
 }
@@ -200,7 +201,7 @@ fn hold_text(holding: Holding, why: Option<&str>) -> String {
         (Holding::Held { epoch, since_unix_ms }, _) => format!("held {epoch} {since_unix_ms}"),
         (Holding::Fallback { since_unix_ms }, _) => format!("fallback {since_unix_ms}"),
         (Holding::Master { since_unix_ms, priority, .. }, _) => format!("master {priority} {since_unix_ms}"),
-        // Why it cannot be taken is told of a virtual router that is down.
+        // An obstacle is reported only for a virtual router that is down.
         (Holding::Backup { priority, master: None }, _) => format!("backup {priority}"),
         (Holding::Backup { priority, master: Some(master) }, _) => format!("backup {priority} {master}"),
         (Holding::NotHeld, None) => "not-held".to_owned(),
@@ -243,7 +244,7 @@ fn read_fit(text: &str) -> Option<LessFit> {
 }
 
 fn network_text(network: &NodeNetwork) -> String {
-    serde_json::to_string(network).expect("a network is strings, addresses and a flag")
+    serde_json::to_string(network).expect("a network is serialisable")
 }
 
 #[cfg(test)]

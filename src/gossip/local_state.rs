@@ -1,4 +1,5 @@
-//! What this node says of itself, signed, and kept apart from chitchat's copy: to that one other members can write.
+//! This node's signed state, kept separately from chitchat's copy, which other members can
+//! overwrite.
 
 use super::{
     keys::{self, SIGNATURE},
@@ -9,30 +10,29 @@ use crate::link::node_key::NodeKey;
 use chitchat::Chitchat;
 use std::collections::BTreeMap;
 
-/// See the file's first line.
 #[derive(Debug, Default)]
 pub struct LocalState {
     entries: BTreeMap<String, String>,
-    /// The same, as others read it.
+    /// The entries as other nodes parse them.
     view: NodeView,
-    /// How often something was said.
+    /// Number of publications.
     counter: u64,
-    /// chitchat's version after that.
+    /// chitchat's version after the last publication.
     version: u64,
 }
 
 impl LocalState {
-    /// All entries but the signature.
+    /// All entries except the signature.
     pub fn entries(&self) -> &BTreeMap<String, String> {
         &self.entries
     }
 
-    /// As others read it.
     pub fn view(&self) -> &NodeView {
         &self.view
     }
 
-    /// Signs entries and makes them this node's, all in one step, so that others get the whole word or know that the rest is to come.
+    /// Signs and publishes `entries` in one step, so that others either get the whole state or can
+    /// tell that it is incomplete.
     pub fn say(&mut self, chitchat: &mut Chitchat, key: &NodeKey, origin: Origin<'_>, entries: BTreeMap<String, String>) {
         self.counter += 1;
         self.entries = entries;
@@ -47,17 +47,17 @@ impl LocalState {
         for (key, value) in &self.entries {
             own.set(key, value);
         }
-        // Last, see `words`.
+        // Written last: readers treat a state as complete only if the signature is its latest
+        // change.
         own.set(SIGNATURE, signature);
         self.version = own.max_version();
     }
 
-    /// chitchat's version after what was said last.
     pub fn version(&self) -> u64 {
         self.version
     }
 
-    /// Whether nobody has written to chitchat's copy since.
+    /// True if chitchat's copy has not been modified since the last publication.
     pub fn is_intact(&self, chitchat: &mut Chitchat) -> bool {
         chitchat.self_node_state().max_version() == self.version
     }

@@ -1,7 +1,9 @@
-//! What nodes tell each other all the time: facts about themselves, what they observe, what they hold (chitchat).
+//! Gossip (chitchat): each node publishes its own description, health check results and VIP
+//! ownership.
 //!
-//! A word is this node's own part, published whole and sent as single keys, so that a change costs a change. A view is what this node
-//! has heard of all. NodeStates are passed on by others, so each is signed by its node. Nothing here is authority: a death that gossip sees is a hint.
+//! A node state is published as a whole but sent as individual keys, so only changes travel. Other
+//! members relay it, so its node signs it. The view combines the states of all nodes. Gossip is not
+//! authoritative: its failure detector gives only a hint.
 
 mod facts;
 pub mod io;

@@ -1,7 +1,7 @@
-//! Signs a node's word and checks those of others, so that no member that passes a word on can change it.
+//! Signs and verifies node states, so that a member that relays one cannot alter it.
 //!
-//! What is signed is the cluster, the node's number, its start, a counter that grows with every change, and the SHA-256 of all entries in order. The entry
-//! [`SIGNATURE`] carries counter and signature.
+//! The signature covers the cluster ID, node ID, incarnation, a change counter and the SHA-256 of
+//! all entries in order. The entry [`SIGNATURE`] carries the counter and the signature.
 
 use super::keys::{MAX_KEYS, SIGNATURE};
 use crate::{
@@ -11,24 +11,23 @@ use crate::{
 use data_encoding::BASE64_NOPAD;
 use ring::digest::{Context, SHA256};
 
-/// Whose word, of which start of it.
+/// The author of a node state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Origin<'a> {
-    /// The cluster.
     pub cluster_id: &'a str,
-    /// The node.
     pub node: NodeId,
-    /// Which start of its agent.
+    /// The incarnation: one start of the node's agent.
     pub generation: u64,
 }
 
-/// The value of the entry [`SIGNATURE`] that goes with these entries.
+/// Computes the value of the [`SIGNATURE`] entry.
 pub fn sign<'a>(key: &NodeKey, origin: Origin<'_>, counter: u64, entries: impl Iterator<Item = (&'a str, &'a str)>) -> String {
     let signature = key.sign(Purpose::Word, &signed(origin, counter, entries));
     format!("{counter} {}", BASE64_NOPAD.encode(&signature.0))
 }
 
-/// The counter of a word, if it is whole and its node's own. `entries` are all, in order, the signature among them.
+/// Verifies a node state and returns its counter. `entries` must be complete, in order, and include
+/// the signature.
 pub fn check<'a>(key: &PublicKey, origin: Origin<'_>, entries: impl Iterator<Item = (&'a str, &'a str)> + Clone) -> Option<u64> {
     let (_, text) = entries.clone().find(|(key, _)| *key == SIGNATURE)?;
     let (counter, signature) = text.split_once(' ')?;
@@ -43,7 +42,7 @@ pub fn check<'a>(key: &PublicKey, origin: Origin<'_>, entries: impl Iterator<Ite
 fn signed<'a>(origin: Origin<'_>, counter: u64, entries: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<u8> {
     let mut digest = Context::new(&SHA256);
     let mut add = |text: &str| {
-        // With its length, so that what ends one text cannot begin the next.
+        // The length prefix keeps the boundaries between strings unambiguous.
         digest.update(&u64::try_from(text.len()).unwrap_or(u64::MAX).to_be_bytes());
         digest.update(text.as_bytes());
     };
@@ -78,7 +77,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(64))]
 
         #[test]
-        fn a_word_is_taken_as_it_was_signed_and_in_no_other_way(mut entries in some_entries(), mut other in some_entries(), counter: u64) {
+        fn signature_binds_entries_origin_and_counter(mut entries in some_entries(), mut other in some_entries(), counter: u64) {
             let key = NodeKey::generate();
             let signature = sign(&key, ORIGIN, counter, pairs(&entries));
             let same = entries == other;
@@ -99,13 +98,13 @@ mod tests {
         }
 
         #[test]
-        fn no_signature_makes_the_check_panic(text in "\\PC{0,90}|[0-9]{1,22} [A-Za-z0-9+/]{0,90}") {
+        fn malformed_signature_never_panics(text in "\\PC{0,90}|[0-9]{1,22} [A-Za-z0-9+/]{0,90}") {
             prop_assert_eq!(check(&NodeKey::generate().public(), ORIGIN, [(SIGNATURE, text.as_str())].into_iter()), None);
         }
     }
 
     #[test]
-    fn where_a_text_ends_is_signed_too() {
+    fn entry_boundaries_are_signed() {
         let key = NodeKey::generate();
         let signature = sign(&key, ORIGIN, 1, [("ab", "c")].into_iter());
         assert_eq!(check(&key.public(), ORIGIN, [("a", "bc"), (SIGNATURE, &signature)].into_iter()), None);

@@ -1,6 +1,7 @@
-//! What has been read of each incarnation that chitchat knows: the last word that its node signed.
+//! Keeps the last verified state of each incarnation that chitchat knows.
 //!
-//! A word spreads key by key, so that what is there may be a part of it, or no one's. Until it is whole and signed, the last good one stands.
+//! A state spreads key by key, so chitchat's copy may be partial or forged. The last good state
+//! stays in effect until a complete, signed one arrives.
 
 use super::{
     keys::{self, SIGNATURE},
@@ -12,11 +13,10 @@ use crate::rules::security::PeerKeys;
 use chitchat::{ChitchatId, NodeState};
 use std::collections::HashMap;
 
-/// How many times in a row [`NodeStates::overdue`] finds a word in pieces before it is said, and again after twice as many: a large word takes some rounds to
-/// spread.
+/// Consecutive calls of [`NodeStates::overdue`] before an incomplete state is reported, and again
+/// at each doubling. A large state takes several rounds to spread.
 const PATIENCE: u32 = 10;
 
-/// See the file's first line.
 #[derive(Debug, Default)]
 pub struct NodeStates {
     read: HashMap<ChitchatId, Reading>,
@@ -24,31 +24,30 @@ pub struct NodeStates {
 
 #[derive(Debug)]
 struct Reading {
-    /// Whose word it must be.
+    /// The node that must have signed it.
     by: PeerKey,
-    /// chitchat's versions when it was looked at: most have not changed since.
+    /// chitchat's versions at the last poll, to skip unchanged states.
     at: Option<(u64, u64)>,
-    /// The last good word, and its counter.
+    /// The last verified state and its counter.
     good: Option<(u64, NodeView)>,
-    /// What is there now is that.
+    /// chitchat's current copy is complete and verified.
     whole: bool,
-    /// How often it was found in pieces.
+    /// Consecutive checks that found it incomplete.
     overdue: u32,
 }
 
-/// What is new of an incarnation.
+/// The result of polling an incarnation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum News {
-    /// Nothing: it has not changed, or what it says is not a whole signed word.
+    /// Unchanged, incomplete or not verifiable.
     Nothing,
-    /// Its word has been read for the first time; if there is a key in it that is not understood, which.
+    /// The first verified state, with the first unknown key, if any.
     First(Option<String>),
-    /// Its word has changed.
     Changed,
 }
 
 impl NodeStates {
-    /// Looks at an incarnation if it has changed. Whoever is no member is not listened to.
+    /// Verifies and parses an incarnation's state if it has changed. Non-members are ignored.
     pub fn look(&mut self, cluster_id: &str, speakers: &PeerKeys, id: &ChitchatId, state: &NodeState) -> News {
         let Some(speaker) = PeerKey::called(&id.node_id, speakers) else {
             self.read.remove(id);
@@ -68,17 +67,18 @@ impl NodeStates {
         }
     }
 
-    /// Forgets incarnations that chitchat has forgotten.
+    /// Drops incarnations that chitchat no longer knows.
     pub fn retain(&mut self, known: impl Fn(&ChitchatId) -> bool) {
         self.read.retain(|id, _| known(id));
     }
 
-    /// The last good word of an incarnation.
+    /// The last verified state of an incarnation.
     pub fn good(&self, id: &ChitchatId) -> Option<&NodeView> {
         self.read.get(id)?.good.as_ref().map(|(_, view)| view)
     }
 
-    /// Those that are alive and whose word has now been in pieces for too long. Call it at a steady pace.
+    /// Returns live incarnations whose state has been incomplete for too long. Call at a fixed
+    /// interval.
     pub fn overdue(&mut self, live: impl Fn(&ChitchatId) -> bool) -> Vec<ChitchatId> {
         let mut found = Vec::new();
         for (id, reading) in &mut self.read {
@@ -95,7 +95,8 @@ impl NodeStates {
 impl Reading {
     fn look(&mut self, origin: Origin<'_>, state: &NodeState) -> News {
         self.whole = false;
-        // A node signs after it has changed its entries, and changes arrive in order, so a word whose signature is not the latest change is in pieces.
+        // A node signs last and changes arrive in order, so the state is incomplete unless the
+        // signature is the latest change.
         if state.get_versioned(SIGNATURE).is_none_or(|signature| signature.version != state.max_version()) {
             return News::Nothing;
         }

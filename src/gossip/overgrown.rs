@@ -1,20 +1,22 @@
-//! Of which nodes more is said than there is room for, look after look, so that `status` can tell. Pure.
+//! Tracks nodes whose gossip state keeps exceeding the size limit, for `status`.
 
 use crate::model::NodeName;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Looks in a row after which it counts. After a start, several members tell the same at once, which is too much for a moment.
+/// Consecutive polls before a node is reported. After a start, several members send the same data
+/// at once, which briefly exceeds the limit.
 const LOOKS: u32 = 5;
 
-/// See the file's first line.
 #[derive(Debug, Default)]
 pub(super) struct Overgrown {
-    /// Each look that finds a node counts two for it, any other takes one away: whose copy is emptied again and again fits for a moment each time.
+    /// A poll adds 2 for an oversized node and subtracts 1 otherwise, because a state that is
+    /// repeatedly cleared fits for a moment each time.
     counts: BTreeMap<NodeName, u32>,
 }
 
 impl Overgrown {
-    /// One look, which has found these. Returns whether [`nodes`](Self::nodes) are others now.
+    /// Records the nodes found oversized in one poll. Returns true if [`nodes`](Self::nodes)
+    /// changed.
     pub fn look(&mut self, found: &BTreeSet<NodeName>) -> bool {
         let before: Vec<NodeName> = self.nodes().cloned().collect();
         self.counts.retain(|node, count| {
@@ -28,7 +30,7 @@ impl Overgrown {
         !self.nodes().eq(&before)
     }
 
-    /// The nodes of which it is so.
+    /// The persistently oversized nodes.
     pub fn nodes(&self) -> impl Iterator<Item = &NodeName> {
         self.counts.iter().filter(|(_, count)| **count >= 2 * LOOKS).map(|(node, _)| node)
     }
@@ -39,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_too_much_for_a_moment_is_not_told_and_what_stays_so_is() {
+    fn only_persistent_oversize_is_reported() {
         let (mut overgrown, found): (Overgrown, BTreeSet<NodeName>) = (Overgrown::default(), ["d1".parse().unwrap()].into());
         let news = |overgrown: &mut Overgrown, looks: &[bool]| {
             let none = BTreeSet::new();
@@ -48,7 +50,7 @@ mod tests {
         assert_eq!(news(&mut overgrown, &[true, true, true, true]), [false; 4]);
         assert_eq!(news(&mut overgrown, &[true, true]), [true, false]);
         assert!(overgrown.nodes().eq(&found));
-        // Every second time it fits.
+        // The state fits on every second poll.
         assert_eq!(news(&mut overgrown, &[false, true, false, true, false, true]), [false; 6]);
         assert_eq!(news(&mut overgrown, &[false; 20]).into_iter().filter(|is_new| *is_new).count(), 1);
         assert_eq!(overgrown.nodes().count(), 0);

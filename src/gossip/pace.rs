@@ -1,11 +1,12 @@
-//! Which of chitchat's messages need not be sent, because they would tell nobody anything. Pure.
+//! Suppresses redundant chitchat messages.
 //!
-//! In each round chitchat asks three nodes at random, and each of them answers, and is answered. Where nobody has anything to tell, two thirds of that are
-//! repetition:
+//! In each round chitchat does a SYN, SYN-ACK, ACK exchange with three random nodes. In an idle
+//! cluster two thirds of these messages are redundant:
 //!
-//! - The answer to an answer has nothing in it but changes, so without any it is left out.
-//! - A node that has just asked this one, or answered it, needs no question for half an interval, unless this node has learned something since. But none is
-//!   left out twice in a row, so that two nodes which always choose each other keep their rhythm.
+//! - An ACK carries only changes, so an empty one is not sent.
+//! - A SYN is skipped if the peer was in sync less than half an interval ago and this node has
+//!   learned nothing since. It is never skipped twice in a row, so two nodes that always pick each
+//!   other keep exchanging heartbeats.
 
 use super::wire::Message;
 use crate::clock::BootInstant;
@@ -17,34 +18,33 @@ use std::{
     time::Duration,
 };
 
-/// More than there are members, so that only addresses which come and go are ever forgotten.
+/// Above the member limit, so the table is cleared only when addresses churn.
 const MAX_REMEMBERED: usize = 1000;
 
-/// See the file's first line.
 #[derive(Debug)]
 pub(super) struct Pace {
-    /// For how long nobody is asked again.
+    /// Time after an exchange during which a SYN is redundant.
     hold: Duration,
     partners: BTreeMap<SocketAddr, Partner>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Partner {
-    /// What this node knew when it asked last.
+    /// Hash of this node's digest in its last SYN.
     asked: u64,
-    /// When it last found that there was nothing to tell that node, and what it knew then.
+    /// When the peer was last found in sync, and the digest hash at that time.
     even: Option<(BootInstant, u64)>,
-    /// It was not asked when its turn came last.
+    /// The last SYN was skipped.
     left_out: bool,
 }
 
 impl Pace {
-    /// For rounds of gossip at that interval.
+    /// `interval` is the time between gossip rounds.
     pub fn new(interval: Duration) -> Self {
         Self { hold: interval / 2, partners: BTreeMap::new() }
     }
 
-    /// Whether chitchat's message to that node is to be sent now.
+    /// Returns true if the message should be sent.
     pub fn is_needed(&mut self, to: SocketAddr, body: &[u8], now: BootInstant) -> bool {
         let Ok(message) = Message::read(body) else { return true };
         if self.partners.len() >= MAX_REMEMBERED && !self.partners.contains_key(&to) {
@@ -68,7 +68,7 @@ impl Pace {
     }
 }
 
-/// How much a node knows: of which starts, up to which version. Their heartbeats change all the time and are no news.
+/// Hashes the incarnations and versions in a digest. Heartbeats change constantly and are excluded.
 fn known(message: &Message) -> u64 {
     let mut hasher = DefaultHasher::new();
     for mention in &message.digest {
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_just_asked_is_not_asked_for_half_an_interval() {
+    fn syn_is_skipped_for_half_an_interval() {
         let mut pace = Pace::new(INTERVAL);
         assert!(pace.is_needed(addr(2), &syn_ack(&known(3, 10), &[]), at(0)));
         assert!(!pace.is_needed(addr(2), &syn("blue", &known(3, 11)), at(49)));
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_left_out_twice_in_a_row() {
+    fn syn_is_never_skipped_twice() {
         let mut pace = Pace::new(INTERVAL);
         for turn in 0..10 {
             assert!(pace.is_needed(addr(2), &syn_ack(&known(3, 10), &[]), at(turn * 100)));
@@ -125,11 +125,11 @@ mod tests {
     }
 
     #[test]
-    fn news_are_told_at_once() {
+    fn changes_are_sent_at_once() {
         let mut pace = Pace::new(INTERVAL);
         assert!(pace.is_needed(addr(2), &syn_ack(&known(3, 10), &[]), at(0)));
         assert!(pace.is_needed(addr(2), &syn("blue", &known(4, 10)), at(1)));
-        // It answered, and this node had something to tell: whether that arrives is to be seen.
+        // This node sent changes and does not yet know that they arrived.
         assert!(pace.is_needed(addr(2), &ack(&changes()), at(2)));
         assert!(pace.is_needed(addr(2), &syn("blue", &known(4, 10)), at(3)));
         assert!(pace.is_needed(addr(2), &syn_ack(&known(4, 10), &changes()), at(4)));
@@ -137,19 +137,19 @@ mod tests {
     }
 
     #[test]
-    fn the_last_answer_is_left_out_where_it_has_no_changes() {
+    fn empty_ack_is_skipped() {
         let mut pace = Pace::new(INTERVAL);
         assert!(pace.is_needed(addr(2), &syn("blue", &known(3, 10)), at(0)));
-        // It does not answer, and is asked again.
+        // Without a reply, the SYN is repeated.
         assert!(pace.is_needed(addr(2), &syn("blue", &known(3, 10)), at(10)));
         assert!(!pace.is_needed(addr(2), &ack(&[]), at(11)));
         assert!(!pace.is_needed(addr(2), &syn("blue", &known(3, 12)), at(12)));
-        // What it said in its answer was new here, so others that ask may have heard of it since, too.
+        // The reply brought new data, so the next SYN is sent.
         assert!(pace.is_needed(addr(2), &syn("blue", &known(4, 12)), at(13)));
     }
 
     #[test]
-    fn what_is_no_such_message_is_sent() {
+    fn other_messages_are_always_sent() {
         let mut pace = Pace::new(INTERVAL);
         assert!(pace.is_needed(addr(2), b"no message", at(0)));
         assert!(pace.is_needed(addr(2), &[0x53, 0xb0, 0, 3], at(0)));
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_that_come_and_go_are_forgotten() {
+    fn peer_table_is_bounded() {
         let mut pace = Pace::new(INTERVAL);
         for i in 0..=u16::MAX {
             let to = SocketAddr::from(([10, 1, 0, 1], i));

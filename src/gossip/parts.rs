@@ -1,36 +1,37 @@
-//! Messages that are too long for one datagram, in a few parts, and put together again. Pure.
+//! Splits messages that are too long for one datagram, and reassembles them.
 //!
 //! | field | bytes | |
 //! |---|---|---|
-//! | mark | 2 | `pt`, with which no message of chitchat's begins |
-//! | message | 4 | the sender's count of such messages |
-//! | index | 1 | which part, from 0 |
-//! | count | 1 | how many there are, 2 to [`MAX_PARTS`] |
+//! | mark | 2 | `pt`, which starts no chitchat message |
+//! | message | 4 | the sender's counter of multi-part messages |
+//! | index | 1 | part number, from 0 |
+//! | count | 1 | number of parts, 2 to [`MAX_PARTS`] |
 //!
-//! Then the part: [`PART_BYTES`] of the message, in the last one what is left. Each is sealed by itself, so whose it is, and that it comes once, is
-//! proven; a message with a part that is lost is lost.
+//! The payload follows: [`PART_BYTES`] of the message, or the remainder in the last part. Each part
+//! is encrypted separately, which authenticates it and prevents replay. Losing a part loses the
+//! message.
 
 use super::{refusal::Refusal, validation::Voice};
 use crate::{clock::BootInstant, link::datagram::MAX_BODY_BYTES, model::NodeId};
 use std::{collections::BTreeMap, time::Duration};
 
-/// Most parts of a message: longer ones do not go by datagrams, for the more parts, the likelier one is lost.
+/// Longer messages do not use datagrams, because each part adds a chance of loss.
 pub const MAX_PARTS: usize = 8;
-/// Longest message in parts.
 pub const MAX_MESSAGE_BYTES: usize = MAX_PARTS * PART_BYTES;
-/// What of a message is in one part.
+/// Payload size of one part.
 pub const PART_BYTES: usize = MAX_BODY_BYTES - HEAD_BYTES;
 
 const HEAD_BYTES: usize = MARK.len() + 6;
 const MARK: [u8; 2] = *b"pt";
-/// Messages of one member of which parts are still to come: parts arrive in order but where a network reorders.
+/// Incomplete messages kept per member. Parts rarely arrive out of order.
 const PER_MEMBER: usize = 3;
-/// The same of all members: 1 MiB. The oldest gives way.
+/// Incomplete messages kept in total: 1 MiB. The oldest is evicted.
 const TOGETHER: usize = 128;
-/// What has not come after that time is lost.
+/// An incomplete message expires after this long.
 const DEADLINE: Duration = Duration::from_secs(1);
 
-/// A message in parts. `None`: it is too long for that. `number` is another one for each message.
+/// Splits a message, or returns `None` if it needs one part or too many. `number` must differ for
+/// each message.
 pub fn split(number: u32, message: &[u8]) -> Option<impl Iterator<Item = Vec<u8>>> {
     let count = message.len().div_ceil(PART_BYTES);
     let count_field = u8::try_from(count).ok().filter(|_| (2..=MAX_PARTS).contains(&count))?;
@@ -38,18 +39,18 @@ pub fn split(number: u32, message: &[u8]) -> Option<impl Iterator<Item = Vec<u8>
     Some(parts.map(move |(index, part)| [&MARK, &number.to_be_bytes()[..], &[index, count_field], part].concat()))
 }
 
-/// Whether a body is a part of a message.
+/// True if a datagram body is a part of a longer message.
 pub fn is_part(body: &[u8]) -> bool {
     body.starts_with(&MARK)
 }
 
-/// What has come of messages that are not whole yet. Its size is bounded.
+/// A bounded reassembly buffer.
 #[derive(Debug, Default)]
 pub struct Assembly {
     begun: BTreeMap<Key, Begun>,
 }
 
-/// Whose message, of which start of it, and which one.
+/// Sender, session and message number.
 type Key = (NodeId, u64, u32);
 
 #[derive(Debug)]
@@ -59,10 +60,10 @@ struct Begun {
 }
 
 impl Assembly {
-    /// Takes a part in; gives the message that it makes whole.
+    /// Adds a part, and returns the message if it is now complete.
     ///
     /// # Errors
-    /// No honest agent sends it.
+    /// The part is malformed.
     pub fn add(&mut self, by: Voice, body: &[u8]) -> Result<Option<Vec<u8>>, Refusal> {
         let (head, part) = body.split_first_chunk::<HEAD_BYTES>().ok_or(Refusal::Part)?;
         let [m0, m1, n0, n1, n2, n3, index, count] = *head;
@@ -89,12 +90,12 @@ impl Assembly {
         Ok(whole)
     }
 
-    /// How many bytes of messages are held.
+    /// Bytes currently buffered.
     pub fn bytes(&self) -> usize {
         self.begun.values().flat_map(|begun| begun.parts.iter().flatten()).map(Vec::len).sum()
     }
 
-    /// Each member's messages take the place of its own, as long as there is room for all.
+    /// Evicts the member's own oldest message if it is at its limit, otherwise the globally oldest.
     fn make_room(&mut self, member: NodeId) {
         let its_own = |key: &&Key| key.0 == member;
         if self.begun.keys().filter(its_own).count() >= PER_MEMBER {

@@ -1,4 +1,4 @@
-//! A member, as gossip looks it up by the name in a word.
+//! Looks up a member's ID, address and key by the node name used in gossip.
 
 use crate::{
     model::{NodeId, NodeName, PublicKey},
@@ -6,26 +6,23 @@ use crate::{
 };
 use std::net::SocketAddr;
 
-/// See the file's first line.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct PeerKey {
-    /// Its number.
     pub id: NodeId,
-    /// Where it gossips; from elsewhere it is not heard.
+    /// The only address from which its gossip is accepted.
     pub addr: SocketAddr,
-    /// What its word is signed with.
+    /// Verifies its node state.
     pub key: PublicKey,
 }
 
 impl PeerKey {
-    /// The member of that name.
     pub fn called(name: &str, speakers: &PeerKeys) -> Option<Self> {
         let id = *speakers.names.get(&name.parse::<NodeName>().ok()?)?;
         let (addr, key) = *speakers.members.get(&id)?;
         Some(Self { id, addr, key })
     }
 
-    /// It may have moved, and is still the same node.
+    /// Ignores the address, which may change.
     pub fn is_same_node(&self, other: &Self) -> bool {
         (self.id, self.key) == (other.id, other.key)
     }

@@ -1,52 +1,42 @@
-//! Why a member's message, or a part of one, is not given to chitchat; how often, and how often a line in the log is due about it.
+//! Reasons for withholding a gossip message, or part of one, from chitchat.
 
 use crate::{clock::BootInstant, repeats::Repeat};
 
-/// See the file's first line. Up to [`Refusal::Cluster`] a message is refused as a whole: no honest node sends it. The rest are about what is said of
-/// one node, which others may have passed on in good faith: it is left out.
+/// Reasons up to [`Refusal::Cluster`] reject the whole message, which no correct node would send.
+/// The others drop only the claims about one node, which the sender may have relayed in good faith.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, thiserror::Error)]
 pub enum Refusal {
-    /// Not chitchat's layout.
-    #[error("it is no message of gossip, or not whole")]
+    #[error("malformed or truncated message")]
     Layout,
-    /// A part of a message that is none, or not as long as it must be.
-    #[error("it is no part of a message as agents cut them")]
+    #[error("malformed message part")]
     Part,
-    /// Compressed so that it would take too much memory, or badly.
-    #[error("it does not unpack, or unpacks to too much")]
+    #[error("decompression failed or exceeded the size limit")]
     Packing,
-    /// Numbers at which counting ends.
-    #[error("a number in it is higher than nodes count")]
+    /// A counter is close to overflowing.
+    #[error("a version or heartbeat is out of range")]
     Number,
-    /// A node's changes go back or repeat themselves.
-    #[error("the versions in it are out of order")]
+    #[error("versions are out of order")]
     Order,
-    /// A node is in it more than once.
-    #[error("a node is in it twice")]
+    #[error("a node is listed twice")]
     Twice,
-    /// A key or a value that no word has.
-    #[error("a key or a value in it is none of a word's")]
+    #[error("invalid key or value")]
     Text,
-    /// A member speaks for another cluster.
-    #[error("it is another cluster's gossip")]
+    #[error("gossip from another cluster")]
     Cluster,
-    /// More starts of a node than there can have been.
-    #[error("it speaks of too many starts of a node")]
+    #[error("too many incarnations of a node")]
     Crowd,
-    /// A heartbeat or version far beyond what the node itself last said.
-    #[error("it is ahead of what a node says of itself")]
+    #[error("a version or heartbeat is far ahead of the node's own")]
     Ahead,
-    /// Deletions would be passed over that are still to come.
-    #[error("it has a node's changes forgotten that are still to come")]
+    /// Accepting the GC version would skip deletions that have not happened yet.
+    #[error("the garbage collection version is ahead of the node's own")]
     Collected,
-    /// More than a node's word can be.
-    #[error("it says more of a node than there can be to say")]
+    #[error("a node's state exceeds the size limit")]
     Flood,
 }
 
 const REASONS: usize = Refusal::Flood as usize + 1;
 
-/// Counts, and says when a line is due.
+/// Counts rejections and throttles logging them.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Refusals {
     counts: [u64; REASONS],
@@ -54,12 +44,12 @@ pub struct Refusals {
 }
 
 impl Refusals {
-    /// How often it was so.
+    /// The count for one reason.
     pub fn of(&self, why: Refusal) -> u64 {
         self.counts[why as usize]
     }
 
-    /// Counts one more; if a line is due about it, how many there are now. The next one then is due in a minute.
+    /// Counts a rejection. Returns the total if it should be logged now, at most once a minute.
     pub fn count(&mut self, why: Refusal, now: BootInstant) -> Option<u64> {
         let count = &mut self.counts[why as usize];
         *count = count.saturating_add(1);

@@ -1,4 +1,4 @@
-//! Who this node is in gossip.
+//! This node's identity and timing in gossip.
 
 use crate::{
     link::node_key::NodeKey,
@@ -6,21 +6,18 @@ use crate::{
 };
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-/// Who this node is in gossip.
 #[derive(Clone, Debug)]
 pub struct GossipSettings {
-    /// This node.
     pub node: NodeName,
-    /// Its number, in the header of its datagrams.
     pub id: NodeId,
-    /// Whose gossip it is: other clusters' is not heard.
+    /// Gossip from other clusters is rejected.
     pub cluster_id: String,
-    /// Where it listens (UDP), and where others reach it.
+    /// The UDP address, both bound and advertised.
     pub listen: SocketAddr,
-    /// Time between two rounds of gossip.
+    /// Time between gossip rounds.
     pub interval: Duration,
-    /// Must be higher at each start of this node's agent: `link::io::files::next_session`.
+    /// Must increase at every start of the agent; see `next_session`.
     pub generation: u64,
-    /// What its datagrams and its word are signed with.
+    /// Signs datagrams and the node state.
     pub key: Arc<NodeKey>,
 }

@@ -1,7 +1,7 @@
-//! Runs chitchat: publishes this node's word when it changes, and the view of all nodes when that does.
+//! The gossip task: runs chitchat, publishes this node's state and maintains the cluster view.
 //!
-//! chitchat alone spreads a change within a gossip interval or two. A change of this node's word is therefore also told at once to a few
-//! live nodes, directors first: a suspicion or a vote is worth nothing when it is late.
+//! chitchat alone spreads a change within one or two intervals. Late health results are useless, so
+//! each change is also pushed at once to a few live nodes, directors first.
 
 use super::{
     io::transport::SealedUdp,
@@ -45,42 +45,39 @@ mod upkeep;
 
 pub use inputs::GossipInputs;
 
-/// Nodes told at once of a change. The others hear it from these within an interval.
+/// Number of nodes to which a change is pushed. They spread it to the rest within an interval.
 const FIRST_HEARERS: usize = 8;
-/// A datagram brings many keys, and each is an event: the view is made once they are in.
+/// Debounce for rebuilding the view: one datagram carries many keys, and each raises an event.
 const GATHER: Duration = Duration::from_millis(2);
-/// How often a member that is not heard is knocked at, and counters are looked at, once there are live peers.
+/// Interval for upkeep, and for contacting unreachable seeds once any peer is live.
 const HOUSEKEEPING: Duration = Duration::from_secs(1);
-/// How long the goodbye may take.
+/// Timeout for announcing a shutdown.
 const LEAVE: Duration = Duration::from_millis(300);
 
-/// Why gossip ended by itself. The worker is of no use without it and should be started again.
+/// Fatal gossip errors. The worker must be restarted.
 #[derive(Debug, thiserror::Error)]
 pub enum GossipError {
-    /// The socket could not be had.
-    #[error("gossip cannot start on {listen} (UDP): is another agent running, is the address this machine's?")]
+    /// The socket could not be bound.
+    #[error("gossip cannot start on {listen} (UDP): check that no other agent is running and that this machine has the address")]
     Start {
-        /// Where it should listen.
         listen: SocketAddr,
-        /// What the system says.
         #[source]
         source: Box<dyn std::error::Error + Send + Sync>,
     },
-    /// chitchat ended.
+    /// chitchat exited.
     #[error("gossip stopped")]
     Stopped(#[source] Box<dyn std::error::Error + Send + Sync>),
-    /// A task it serves is gone: its word or its seeds come no more.
-    #[error("the rest of the worker is gone")]
+    /// An input channel was closed.
+    #[error("the worker closed gossip's inputs")]
     Alone,
 }
 
-/// Gossips until `shutdown`, then says goodbye.
+/// Runs gossip until `shutdown`, then announces the departure.
 ///
-/// What is too long for datagrams goes and comes by `mailbox`.
-/// `view` is sent only when it differs from the last; it has this node in it, live.
+/// `view` is updated only when it changes, and always includes this node as live.
 ///
 /// # Errors
-/// [`GossipError`]; the caller should end the process.
+/// [`GossipError`]; the caller should exit the process.
 pub async fn run(
     settings: GossipSettings,
     inputs: GossipInputs,
@@ -95,21 +92,22 @@ pub async fn run(
     let news = Arc::new(Notify::new());
     let told = news.clone();
     let _subscription = gossip.handle.with_chitchat(|chitchat| subscribe(chitchat, told.clone())).await;
-    // Sent by chitchat at a round's end when a node came, went or changed; also after deletions, of which there are no events.
+    // Fires after a round in which a node appeared, disappeared or changed. Also covers deletions,
+    // which raise no events.
     let mut rounds = gossip.handle.with_chitchat(|chitchat| chitchat.live_nodes_watcher()).await;
     let stopped = gossip.handle.termination_watcher();
     tokio::pin!(stopped);
     let transport = gossip.transport.clone();
     let mut first_contact = ticker(gossip.settings.interval);
     let mut housekeeping = ticker(HOUSEKEEPING);
-    // Until when news are gathered, and when the next ones may be looked at.
+    // The time of the pending view rebuild, and the earliest time for the next one.
     let (mut gathering, mut rests_until) = (None::<Instant>, Instant::now());
 
     let current = word.borrow_and_update().clone();
     gossip.publish(&current).await;
     gossip.refresh().await;
     loop {
-        // Every arm waits on something that keeps what it has not delivered, so all are cancel-safe.
+        // All arms are cancel-safe.
         tokio::select! {
             () = shutdown.cancelled() => return gossip.leave().await,
             end = &mut stopped => return Err(stopped_because(end)),
@@ -165,11 +163,11 @@ fn subscribe(chitchat: &Chitchat, news: Arc<Notify>) -> chitchat::ListenerHandle
 }
 
 fn stopped_because(end: anyhow::Result<()>) -> GossipError {
-    let reason = end.err().unwrap_or_else(|| anyhow::anyhow!("chitchat ended without being told to"));
+    let reason = end.err().unwrap_or_else(|| anyhow::anyhow!("chitchat exited unexpectedly"));
     GossipError::Stopped(reason.into())
 }
 
-/// chitchat with what surrounds it.
+/// chitchat and the state kept around it.
 struct Gossip {
     settings: GossipSettings,
     speakers: Arc<PeerKeys>,
@@ -180,17 +178,15 @@ struct Gossip {
     memory: Memory,
     words: NodeStates,
     numberings: Numberings,
-    /// Of whom not all is heard.
     overgrown: Overgrown,
-    /// What this node says.
     said: LocalState,
-    /// Which starts of others are in the view that was sent last, and whether they live. `None`: it has to be made anew.
+    /// Peer incarnations in the last view and their liveness. `None` forces a rebuild.
     shown: Option<BTreeMap<ChitchatId, bool>>,
-    /// Live members but this one, and whether they are directors.
+    /// Addresses of live peers, and whether each is a director.
     peers: BTreeMap<SocketAddr, bool>,
-    /// Changes told so far, so that all peers have their turn to be told first.
+    /// Number of pushes, used to rotate the recipients.
     told: usize,
-    /// Knocks so far, so that all seeds have their turn.
+    /// Number of seed contacts, used to rotate through the seeds.
     knocks: usize,
 }
 
@@ -230,7 +226,7 @@ impl Gossip {
         })
     }
 
-    /// Whoever is not among these is not heard any more, and what it said is forgotten.
+    /// Applies a new member list and key ring, and drops the state of nodes that are gone.
     fn listen_to(&mut self, speakers: Arc<PeerKeys>) {
         self.seal.update(&speakers.keyring, &speakers.members);
         self.transport.validation().update(&speakers);
@@ -244,7 +240,7 @@ impl Gossip {
         self.shown = None;
     }
 
-    /// Makes this node's keys those of `word`, and tells a few others at once if that changed anything.
+    /// Publishes the node state and, if it changed, pushes it to a few peers.
     async fn publish(&mut self, word: &NodeState) {
         let (entries, too_long) = keys::entries(word);
         for key in too_long {
@@ -267,12 +263,12 @@ impl Gossip {
     fn tell_some(&mut self) {
         self.told = self.told.wrapping_add(1);
         for peer in first_hearers(&self.peers, self.told) {
-            // Fails only when chitchat has ended, which its watcher reports.
+            // Fails only if chitchat has exited, which the termination watcher reports.
             let _ = self.handle.gossip(peer);
         }
     }
 
-    /// Speaks to the next seed that is a member and not among the live ones.
+    /// Contacts the next seed that is a member but not live.
     fn knock(&mut self, seeds: &BTreeSet<SocketAddr>) {
         let members = self.speakers.members.values().map(|(addr, _)| *addr);
         let silent =
@@ -285,7 +281,7 @@ impl Gossip {
         let _ = self.handle.gossip(silent[self.knocks % silent.len()]);
     }
 
-    /// Makes the view anew if something of it has changed, and sends it if it differs.
+    /// Rebuilds the view if an input changed, and sends it if it differs.
     async fn refresh(&mut self) {
         let shared = self.handle.chitchat();
         let (known, changed) = self.read_changed(&*shared.lock().await);
@@ -317,14 +313,14 @@ impl Gossip {
         });
     }
 
-    /// How many observations a node tells at most.
+    /// The largest number of observations published by any node.
     fn observations(&self) -> usize {
         let told = |node: &NodeView| node.observations.len() + node.found_up.count();
         self.view.borrow().nodes.values().map(told).max().unwrap_or_default()
     }
 
-    /// Reads the words that changed, forgets those that are gone, and returns all incarnations of others with whether they are alive; and whether there is
-    /// anything new of them besides.
+    /// Verifies changed node states and drops vanished ones. Returns all peer incarnations with
+    /// their liveness, and whether any state changed.
     fn read_changed(&mut self, chitchat: &Chitchat) -> (BTreeMap<ChitchatId, bool>, bool) {
         let live: BTreeSet<&ChitchatId> = chitchat.live_nodes().collect();
         let states = chitchat.node_states();
@@ -334,21 +330,21 @@ impl Gossip {
             let news = self.words.look(&self.settings.cluster_id, &self.speakers, id, state);
             changed |= news != News::Nothing;
             if let News::First(Some(key)) = news {
-                tracing::warn!(node = %id.node_id, key, "gossip key is not understood, it may be of a later version");
+                tracing::warn!(node = %id.node_id, key, "unknown gossip key, possibly from a newer version");
             }
             known.insert(id.clone(), live.contains(id));
         }
         (known, changed)
     }
 
-    /// Where a node gossips by the cluster's word, not by what is said of it in gossip, and whether it is a director.
+    /// A peer's registered address (not the gossiped one) and whether it is a director.
     fn peer(&self, id: &ChitchatId) -> Option<(SocketAddr, bool)> {
         let speaker = PeerKey::called(&id.node_id, &self.speakers)?;
         let facts = self.words.good(id).and_then(|view| view.facts.as_ref());
         Some((speaker.addr, facts.is_some_and(|facts| facts.roles.has(Role::Director))))
     }
 
-    /// Tells others that this node stops, so that they need not wait for its silence.
+    /// Announces the shutdown, so that peers need not wait for their failure detectors.
     async fn leave(mut self) -> Result<(), GossipError> {
         let interval = self.settings.interval;
         let goodbye = async move {
@@ -356,19 +352,21 @@ impl Gossip {
             entries.insert(keys::BYE.to_owned(), String::new());
             self.say(entries).await;
             self.tell_some();
-            // The others answer before they take the news: an interval is enough, and their next round brings it again.
+            // Peers take the delta only after a round trip, for which one interval is enough. Their
+            // next round repeats it.
             tokio::time::sleep(interval.min(LEAVE / 2)).await;
             self.handle.shutdown().await
         };
         match timeout(LEAVE, goodbye).await {
             Ok(end) => end.map_err(|error| GossipError::Stopped(error.into())),
-            // The process ends anyway, and silence says the same.
+            // The process exits anyway, and failure detectors will notice.
             Err(_) => Ok(()),
         }
     }
 }
 
-/// Directors first, for they isolate and lead; among equals, others at each turn.
+/// Chooses push recipients: directors first, because they eject servers and lead Raft, and
+/// round-robin within each group.
 fn first_hearers(peers: &BTreeMap<SocketAddr, bool>, turn: usize) -> Vec<SocketAddr> {
     let rotated = |director: bool| {
         let group: Vec<SocketAddr> = peers.iter().filter(|(_, is)| **is == director).map(|(addr, _)| *addr).collect();
@@ -382,8 +380,8 @@ fn log_changes(before: &ClusterView, after: &ClusterView) {
     for (node, view) in &after.nodes {
         let was = before.nodes.get(node).is_some_and(|view| view.live);
         match (was, view.live) {
-            (false, true) => tracing::info!(%node, "node is heard"),
-            (true, false) => tracing::info!(%node, "node is silent"),
+            (false, true) => tracing::info!(%node, "node is reachable"),
+            (true, false) => tracing::info!(%node, "node is unreachable"),
             (true, true) | (false, false) => {}
         }
     }

@@ -1,13 +1,18 @@
-//! What of a member's message chitchat is to take in. Pure.
+//! Filters a member's gossip message before chitchat sees it.
 //!
-//! Whoever sent a message is proven; what it says of others is not. NodeStates are signed, but chitchat's own bookkeeping is not: which starts of a node there
-//! are, heartbeats, versions, which deletions are forgotten. Numbers there only ever grow, so that one high number would outlast all true ones. Therefore:
+//! The sender is authenticated, but its claims about other nodes are not. Node states are signed;
+//! chitchat's metadata (incarnations, heartbeats, versions, GC versions) is not. Those numbers only
+//! increase, so one forged high value would outlast all true ones. Therefore:
 //!
-//! - Only members are spoken of, at their addresses, and no start of one from before the one that it speaks in itself.
-//! - Of itself a node may say anything below [`MAX_NUMBER`](super::wire::MAX_NUMBER). What others say of it may be ahead of that by as much as it can have gone on since.
-//! - Whose own numbers are overtaken by what others say goes on from theirs: a version in `task` when it says its word again, a heartbeat likewise.
-//! - This node's own word is never reset, nor is anyone's by deletions that its node cannot have made.
-//! - What chitchat holds is bounded: starts by what the digest of all of them takes, words by their weight.
+//! - Only members at their registered addresses may be mentioned, and no incarnation older than the
+//!   one that the node itself uses.
+//! - A node may report anything below `MAX_NUMBER` about itself. Relayed numbers may exceed its own
+//!   only by as much as it could have advanced since.
+//! - A node whose version or heartbeat is overtaken by a relayed one continues from the higher
+//!   value.
+//! - This node's own state is never reset, and no state is reset by deletions that its node cannot
+//!   have made.
+//! - chitchat's memory is bounded: incarnations by the digest size, and node states by their size.
 
 mod member;
 mod voice;
@@ -34,63 +39,65 @@ use std::{
 };
 pub use voice::Voice;
 
-/// What the digest of all starts may take of chitchat's longest message where each member has an equal share of it. It is sent whole, and deltas need
-/// the rest.
+/// Digest budget that the members share equally. The digest is sent whole, and deltas need the rest
+/// of chitchat's longest message.
 const DIGEST_BYTES: usize = 40_000;
-/// What it may take at most, whoever is in it. chitchat 0.11.2 has no bound for it: `lib.rs`, `process_message` computes what is left for a delta as
-/// `MAX_UDP_DATAGRAM_PAYLOAD_SIZE - 1 - digest`, which underflows, and `delta.rs`, `with_mtu` panics where less than 100 bytes are left.
+/// Hard limit on the digest. chitchat 0.11.2 has none: `process_message` computes the space for a
+/// delta as `MAX_UDP_DATAGRAM_PAYLOAD_SIZE - 1 - digest`, which underflows, and `with_mtu` panics
+/// below 100 bytes.
 const MOST_DIGEST_BYTES: usize = 65_000;
 const _: () = assert!(MOST_DIGEST_BYTES + 2 + 100 < 65_507);
-/// What one start takes of it, besides its name: with an IPv6 address.
+/// Size of a digest entry with an IPv6 address, excluding the name.
 const MENTION_BYTES: usize = 53;
-/// Starts that each member has room for: the present one, and the one before that chitchat remembers for a while.
+/// Incarnations guaranteed per member: the current one and its predecessor.
 const STARTS: usize = 2;
-// This node's own start is one of them.
+// This node's own incarnation is included.
 const _: () = assert!(MAX_MEMBERS * STARTS * (MENTION_BYTES + 63) <= MOST_DIGEST_BYTES);
-/// What all words may weigh together: so much whatever the rules are, and up to this where they give each node much to say.
+/// Budget for all node states. It grows up to the next constant for large configurations.
 const WORDS_BYTES: usize = 128 << 20;
 const MOST_WORDS_BYTES: usize = 1 << 30;
-/// What one node's may weigh: 20 000 keys with the longest reasons.
+/// Budget for one node state: 20,000 keys with the longest reasons.
 const WORD_BYTES: usize = 16 << 20;
-/// What one entry of a word weighs with long names and a long reason. Most weigh some 200 bytes; those that were deleted weigh on for a while.
+/// Budget per entry, with long names and a long reason. Most take about 200 bytes, but tombstones
+/// linger.
 const ENTRY_BYTES: usize = 512;
-/// How far others' words of this node may be ahead of its own; more than anyone lets anyone else be ahead, as long as they hear each other.
+/// How far relayed numbers about this node may exceed its own. Larger than the lead that any peer
+/// in contact with it accepts.
 const OWN_STEP: u64 = 1 << 20;
-/// See the file's first line.
+/// The validator's knowledge of all members.
 #[derive(Debug)]
 pub struct Validation {
     me: ChitchatId,
     cluster_id: String,
-    /// How long chitchat may hold a start of which nothing more is heard.
+    /// How long chitchat may keep an incarnation without updates.
     kept: Duration,
-    /// This node's version and heartbeat, as it counts them.
+    /// This node's own version and heartbeat.
     own: (u64, u64),
     own_weight: Weight,
     overtaken: Option<u64>,
     members: BTreeMap<String, Member>,
-    /// How many entries the rules let a node's word have.
+    /// Number of entries that a node state may have under the current configuration.
     entries: usize,
-    /// What starts of former members take of the digest, and when each was heard of last: chitchat holds them still.
+    /// Digest size and last update of former members' incarnations, which chitchat still holds.
     departed: Vec<(usize, BootInstant)>,
 }
 
-/// A message as chitchat may have it.
+/// A message that is safe to pass to chitchat.
 #[derive(Debug)]
 pub struct Heard {
-    /// What is left of it.
     pub message: ChitchatMessage,
-    /// Why the rest is not.
+    /// Reasons for the claims that were removed.
     pub doubts: BTreeSet<Refusal>,
 }
 
 impl Validation {
-    /// For the chitchat that calls itself `me`, and holds a start for `kept` after the last that it heard of it.
+    /// `me` is chitchat's own ID. `kept` is how long it keeps an incarnation without updates.
     pub fn new(me: ChitchatId, cluster_id: String, kept: Duration) -> Self {
         let (own, own_weight, overtaken, members, entries, departed) = Default::default();
         Self { me, cluster_id, kept, own, own_weight, overtaken, members, entries, departed }
     }
 
-    /// Who may be spoken of from now on.
+    /// Applies a new member list.
     pub fn update(&mut self, speakers: &PeerKeys) {
         self.entries = speakers.entries;
         let mut before = std::mem::take(&mut self.members);
@@ -105,32 +112,30 @@ impl Validation {
         self.departed.extend(starts);
     }
 
-    /// Which member gossips at an address.
     pub fn member_at(&self, addr: SocketAddr) -> Option<NodeId> {
         self.members.values().find(|member| member.is_at(addr)).map(Member::id)
     }
 
-    /// Where a member gossips.
     pub fn address_of(&self, id: NodeId) -> Option<SocketAddr> {
         self.members.values().find(|member| member.is(id)).map(Member::addr)
     }
 
-    /// What this node counts, after it has said something, and now and then.
+    /// Records this node's counters. Call after each publication and periodically.
     pub fn own_numbers(&mut self, version: u64, heartbeat: u64) {
         self.own = (version, heartbeat);
     }
 
-    /// Whether others have a heartbeat of this node that is ahead of its own.
+    /// True if a peer reported a higher heartbeat for this node than its own.
     pub fn is_overtaken(&self) -> bool {
         self.overtaken.is_some()
     }
 
-    /// That heartbeat. Once.
+    /// Takes that heartbeat.
     pub fn overtaken(&mut self) -> Option<u64> {
         self.overtaken.take()
     }
 
-    /// What chitchat holds of each node by now, in bytes. Returns the nodes of which more is said than there is room for.
+    /// Records chitchat's current bytes per node. Returns the nodes that exceed their budget.
     pub fn weighed(&mut self, held: &BTreeMap<String, usize>) -> BTreeSet<String> {
         let (share, mut overgrown) = (self.share(), BTreeSet::new());
         let mut weigh = |name: &str, weight: &mut Weight| {
@@ -145,25 +150,26 @@ impl Validation {
         overgrown
     }
 
-    /// What chitchat may hold of one node, in bytes; it is to be emptied beyond that. It follows from what the rules have a node say, since each director
-    /// observes every server that has a check.
+    /// The per-node budget in bytes; a larger state must be cleared. It scales with the
+    /// configuration, because each director observes every checked server.
     pub fn share(&self) -> usize {
         let members = self.members.len().max(1);
         let all = (members * self.entries * ENTRY_BYTES).clamp(WORDS_BYTES, MOST_WORDS_BYTES);
         WORD_BYTES.min(all / members)
     }
 
-    /// That start's changes were not its node's: for as long as that node is heard itself, no one else is believed about them.
+    /// Marks an incarnation's relayed state as forged. While the node itself is reachable, only its
+    /// own deltas are accepted.
     pub fn distrust(&mut self, id: &ChitchatId) {
         if let Some(member) = self.members.get_mut(&*id.node_id) {
             member.speaks_alone.insert(id.generation_id);
         }
     }
 
-    /// Reads a message.
+    /// Parses and filters a message.
     ///
     /// # Errors
-    /// If no honest node sends it.
+    /// No correct node would send it.
     pub fn hear(&mut self, by: Voice, body: &[u8]) -> Result<Heard, Refusal> {
         let mut message = Message::read(body)?;
         if message.cluster_id.as_ref().is_some_and(|id| *id != self.cluster_id) {
@@ -185,12 +191,13 @@ impl Validation {
         Ok(Heard { message: message.write()?, doubts })
     }
 
-    /// Whether chitchat is to hear of a start, and what is not believed. Where it knows it and is not to believe this, its heartbeat is made none.
+    /// Validates a digest entry. Returns whether to keep it, and any violation. A rejected entry
+    /// for a known incarnation is kept with its heartbeat zeroed.
     fn mention(&mut self, by: Voice, mention: &mut Mention) -> (bool, Option<Refusal>) {
         let (id, starts, kept) = (&mention.id, self.starts_allowed(&mention.id), self.kept);
         let fits = self.knows(id) || self.has_room_for(id, by.now);
         if id.node_id == self.me.node_id {
-            // chitchat takes no heartbeat of its own from others; it compares versions.
+            // chitchat ignores its own heartbeat in a digest and only compares versions.
             let limit = FLOOR.max(self.own.1.saturating_add(OWN_STEP));
             if *id == self.me && mention.heartbeat > self.own.1 && mention.heartbeat <= limit {
                 self.overtaken = self.overtaken.max(Some(mention.heartbeat));
@@ -214,19 +221,20 @@ impl Validation {
         let doubt = match member.may_mean(by, id) {
             false => None,
             true if !itself && mention.heartbeat > member.heartbeat_limit(id, by.now) => Some(Refusal::Ahead),
-            // Half of them are for the node itself to fill, so that inventions do not keep out its next start.
+            // Half the slots are reserved for the node itself, so that invented incarnations cannot
+            // block its next start.
             true if !known && (!fits || member.starts.len() >= if itself { starts } else { starts / 2 }) => Some(Refusal::Crowd),
             true => {
                 member.starts.insert(id.generation_id, by.now);
                 return (true, None);
             }
         };
-        // It goes on knowing what the sender has, or it would send it all again.
+        // Keep the versions, or chitchat would resend everything to the sender.
         mention.heartbeat = 0;
         (known, doubt)
     }
 
-    /// Whether chitchat is to hear of these changes.
+    /// Validates one node's delta. Returns whether to keep it.
     fn part(&mut self, by: Voice, part: &Part) -> Result<bool, Refusal> {
         let (id, share) = (&part.id, self.share());
         if id.node_id == self.me.node_id {
@@ -253,7 +261,8 @@ impl Validation {
         if part.max_version > member.version_limit(id, by.now) {
             return Err(Refusal::Ahead);
         }
-        // Deletions are forgotten after a minute, so a node that has just spoken knows of all that are.
+        // Tombstones are collected after a minute, so a node's recent version covers all collected
+        // ones.
         if part.last_gc_version > fresh.map_or(part.max_version, |claim| claim.version) {
             return Err(Refusal::Collected);
         }
@@ -268,7 +277,7 @@ impl Validation {
         self.members.get(&*id.node_id).is_some_and(|member| member.starts.contains_key(&id.generation_id))
     }
 
-    /// Whether the digest has room for one more start.
+    /// True if another incarnation fits in the digest.
     fn has_room_for(&mut self, id: &ChitchatId, now: BootInstant) -> bool {
         let kept = self.kept;
         self.departed.retain(|(_, last)| now.saturating_since(*last) < kept);
@@ -279,7 +288,8 @@ impl Validation {
     }
 }
 
-/// Empties chitchat's copy of a node's word, so that it is told all of it again. What it has forgotten grows by one, without which it would refuse.
+/// Clears chitchat's copy of a node state, so that it is fetched again. chitchat accepts the reset
+/// only with a higher GC version.
 pub fn hear_anew(chitchat: &mut Chitchat, id: &ChitchatId) {
     let forgotten = chitchat.node_state(id).map(|state| state.last_gc_version());
     if let Some(forgotten) = forgotten {

@@ -1,4 +1,4 @@
-//! What this node says, and what it has heard of the others.
+//! The state that this node publishes, and its view of all nodes.
 
 pub use super::facts::{Facts, KeyInventory};
 use crate::{
@@ -14,89 +14,80 @@ use std::{
     time::Duration,
 };
 
-/// All that this node publishes. What is not in it is no word at all: a VIP that was taken away is said to be away, not left out.
+/// Everything that this node publishes. A missing entry means "unknown", so a removed VIP is
+/// reported explicitly.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NodeState {
-    /// Of itself.
     pub facts: Facts,
-    /// What its probes say, and what it knows of its own servers, but for `found_up`.
+    /// Health check results, including those for its own servers, except those in the bitmap.
     pub observations: BTreeMap<Target, Observation>,
-    /// The servers that its probes find up, where there is no more to say.
+    /// Servers that are up and need no further detail.
     pub found_up: FoundUp,
-    /// Real servers: for each VIP group they serve, whether the VIP is on `lo` and ARP is silenced. `Err` says what is in the way.
+    /// On real servers, per VIP group: whether the VIP is on `lo` with ARP suppressed. `Err` gives
+    /// the reason if not.
     pub in_place: BTreeMap<VipName, Result<(), String>>,
-    /// Directors: what their guard says.
+    /// On directors: ownership as reported by the guard.
     pub holding: BTreeMap<VipName, Holding>,
-    /// Directors: what keeps them from taking groups that they do not hold.
+    /// On directors: why they cannot take groups that they do not hold.
     pub obstacles: Obstacles,
-    /// Directors: the groups for which they are less fit than [`Fitness::WELL`](crate::model::Fitness::WELL), and why.
+    /// On directors: the groups for which they are degraded, and why.
     pub less_fit: LessFitGroups,
-    /// Directors: the groups that an administrator has moved away from them, and that they do not take back by themselves for now.
+    /// On directors: groups that an administrator moved away, which they do not preempt for now.
     pub moved_off: BTreeSet<VipName>,
-    /// Its interfaces and addresses, once they have been looked at; as much of them as is told.
+    /// Its interfaces and addresses, once known, truncated to the publishable size.
     pub network: Option<NodeNetwork>,
-    /// Its Ethernet addresses, and VIPs whose holder neighbours do not agree on; as much of them as is told.
+    /// Its MAC addresses, and VIPs for which neighbours disagree, truncated likewise.
     pub neighbours: NeighbourReport,
     /// The results of probing services through their VIPs.
     pub vip_probes: VipProbeReport,
-    /// The problems that it has found on its own machine.
+    /// Problems detected on its own machine.
     pub conditions: Vec<Condition>,
-    /// The rules' revision that its kernel has.
+    /// The configuration revision applied to its kernel.
     pub revision: u64,
-    /// Directors: they know of some server whether it takes traffic, so that their kernel can send it some.
+    /// On directors: the health of at least one server is known, so traffic can be forwarded.
     pub informed: bool,
 }
 
-/// What is known of one node. It stays known, with `live` false, when the node falls silent.
+/// The view of one node; most fields mirror [`NodeState`]. It is kept, with `live` false, when the
+/// node becomes unreachable.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct NodeView {
-    /// Its heartbeat is heard.
+    /// Its heartbeats are arriving.
     pub live: bool,
-    /// How often it was heard after a silence of 3 s or more, which may have lasted since this node's agent started.
+    /// How often it came back after being unreachable for 3 s or more, counting from this agent's
+    /// start.
     pub returns: usize,
-    /// Its own facts, once they have been heard.
+    /// `None` until its first state has arrived.
     pub facts: Option<Facts>,
-    /// What its probes say. As long as that has not changed it is the same value.
+    /// Health check results. The same allocation is shared while they are unchanged.
     pub observations: Shared<BTreeMap<Target, Observation>>,
-    /// See [`NodeState::found_up`].
+    /// Servers that are up and have no entry in `observations`.
     pub found_up: Shared<FoundUp>,
-    /// The numbering of `found_up`. `None`: this node does not know it, and reads nothing there.
+    /// The index for decoding that bitmap, or `None` if this node does not have it.
     pub numbering: Option<Arc<Numbering>>,
-    /// See [`NodeState::in_place`].
     pub in_place: BTreeMap<VipName, Result<(), String>>,
-    /// See [`NodeState::holding`].
     pub holding: BTreeMap<VipName, Holding>,
-    /// See [`NodeState::obstacles`].
     pub obstacles: Obstacles,
-    /// See [`NodeState::less_fit`].
     pub less_fit: LessFitGroups,
-    /// See [`NodeState::moved_off`].
     pub moved_off: BTreeSet<VipName>,
-    /// See [`NodeState::network`].
     pub network: Option<NodeNetwork>,
-    /// See [`NodeState::neighbours`].
     pub neighbours: NeighbourReport,
-    /// See [`NodeState::vip_probes`].
     pub vip_probes: VipProbeReport,
-    /// See [`NodeState::conditions`].
     pub conditions: Vec<Condition>,
-    /// See [`NodeState::revision`].
     pub revision: u64,
-    /// See [`NodeState::informed`].
     pub informed: bool,
-    /// More is said of it than this node has room for, so that not all of it is heard.
+    /// Its state exceeds the size limit, so the view is incomplete.
     pub is_overgrown: bool,
 }
 
-/// What is known of all nodes, this one among them.
+/// The view of all nodes, including this one.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ClusterView {
-    /// By name.
     pub nodes: BTreeMap<NodeName, NodeView>,
 }
 
 impl ClusterView {
-    /// What the nodes say of targets, as verdicts are made from it.
+    /// All nodes' health check results, as input for verdicts.
     pub fn observer_reports(&self) -> ObserverReports<'_> {
         let reports = self.nodes.iter().map(|(name, view)| {
             let found_up = Some((view.numbering.as_deref(), &*view.found_up));
@@ -105,71 +96,72 @@ impl ClusterView {
         reports.collect()
     }
 
-    /// Whether a node says that it holds a VIP group, or has said so last.
+    /// True if the node last reported that it holds the VIP group.
     pub fn holds(&self, node: &NodeName, vip: &VipName) -> bool {
         self.nodes.get(node).and_then(|heard| heard.holding.get(vip)).is_some_and(Holding::is_held)
     }
 
-    /// The nodes that are heard, apart from `me`.
+    /// Live nodes other than `me`.
     pub fn others<'a>(&'a self, me: &'a NodeName) -> impl Iterator<Item = (&'a NodeName, &'a NodeView)> {
         self.nodes.iter().filter(move |(node, heard)| *node != me && heard.live)
     }
 
-    /// Those of [`others`](Self::others) that hold a VIP group.
+    /// Live nodes other than `me` that hold the VIP group.
     pub fn other_holders<'a>(&'a self, me: &'a NodeName, vip: &'a VipName) -> impl Iterator<Item = &'a NodeName> {
         self.others(me).map(|(node, _)| node).filter(move |node| self.holds(node, vip))
     }
 
-    /// Whether there are [`other_holders`](Self::other_holders).
     pub fn is_held_by_another(&self, me: &NodeName, vip: &VipName) -> bool {
         self.other_holders(me, vip).next().is_some()
     }
 
-    /// The nodes that were heard and are not heard any more.
+    /// Nodes that were once reachable and no longer are.
     pub fn silent(&self) -> BTreeSet<NodeName> {
         self.nodes.iter().filter(|(_, view)| !view.live && view.facts.is_some()).map(|(name, _)| name.clone()).collect()
     }
 
-    /// The nodes whose heartbeat is heard, this one among them.
+    /// Reachable nodes, including this one.
     pub fn live(&self) -> BTreeSet<NodeName> {
         self.nodes.iter().filter(|(_, view)| view.live).map(|(name, _)| name.clone()).collect()
     }
 }
 
-/// One start of a node's agent, as gossip knows it.
+/// One start of a node's agent.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Incarnation {
-    /// The node.
     pub node: NodeName,
-    /// Which start: later ones have higher numbers.
+    /// Later starts have higher numbers.
     pub generation: u64,
-    /// What it says, and whether it is alive.
     pub view: NodeView,
 }
 
-/// A node that is busy is silent for a moment, too. IPVS tells of a connection that carries packets once more after 4 s, so that a shorter silence loses few.
+/// A busy node can be briefly unreachable too. IPVS syncs an active connection again after 4 s, so
+/// a shorter gap loses few connections.
 const LONG_SILENCE: Duration = Duration::from_secs(3);
 
-/// Most silent nodes that are remembered: more than a cluster has, so that only names that come and go are ever forgotten.
+/// Above the member limit, so nodes are evicted only when names churn.
 const MAX_REMEMBERED: usize = 1000;
 
-/// The last word of every node. chitchat forgets the dead after minutes; a node's last word is to be seen for as long as this agent runs.
+/// Builds the cluster view and keeps each node's last state for the life of the agent. chitchat
+/// forgets dead nodes after minutes.
 #[derive(Clone, Debug, Default)]
 pub struct Memory {
     nodes: BTreeMap<NodeName, NodeView>,
-    /// The latest start of a node that was seen alive. Starts only grow, so an earlier one that shows up after it is no news but somebody's record of it.
+    /// Each node's latest incarnation seen alive. An earlier one that appears later is a stale
+    /// copy.
     started: BTreeMap<NodeName, u64>,
-    /// Since when those that are not heard have been silent.
+    /// When each unreachable node became so.
     silent_since: BTreeMap<NodeName, BootInstant>,
-    /// When this node began to listen: whoever it has not heard yet has been silent since then.
+    /// Time of the first view. Nodes not yet seen count as unreachable since then.
     began: Option<BootInstant>,
 }
 
 impl Memory {
-    /// Takes in what gossip knows `now`, and returns the view of all nodes.
+    /// Merges chitchat's current incarnations and returns the view of all nodes.
     ///
-    /// Of several incarnations of a node a living one counts, even if its clock was set back before it started; then the latest. One that
-    /// has not spoken yet counts least: a node that was restarted has not taken back what it said.
+    /// Among a node's incarnations a live one wins, even if the clock was set back before it
+    /// started; then the latest. One that has published nothing ranks last, because a restart does
+    /// not retract the previous state.
     pub fn view(&mut self, heard: impl Iterator<Item = Incarnation>, now: BootInstant) -> ClusterView {
         let mut best: BTreeMap<NodeName, Incarnation> = BTreeMap::new();
         for incarnation in heard {
@@ -231,7 +223,7 @@ impl Memory {
         }
     }
 
-    /// Forgets all nodes but these: the others are members no more, or are other nodes by the same name now.
+    /// Drops all other nodes: they have left, or their names now belong to different nodes.
     pub fn keep(&mut self, kept: impl Fn(&NodeName) -> bool) {
         self.nodes.retain(|node, _| kept(node));
         self.started.retain(|node, _| kept(node));
@@ -271,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn the_latest_living_incarnation_speaks_for_its_node() {
+    fn latest_live_incarnation_wins() {
         for (incarnations, expected) in [
             (vec![heard("a", 1, true, 10)], "a live 10"),
             (vec![heard("a", 1, false, 10), heard("a", 2, true, 20)], "a live 20"),
@@ -285,24 +277,24 @@ mod tests {
     }
 
     #[test]
-    fn a_record_of_an_earlier_start_is_not_taken_for_the_present_one() {
+    fn stale_incarnation_is_ignored() {
         let mut memory = Memory::default();
         assert_eq!(seen(&memory.view([heard("a", 2, true, 20)].into_iter(), START)), ["a live 20"]);
         assert_eq!(seen(&memory.view([heard("a", 2, false, 20), heard("a", 1, true, 10)].into_iter(), START)), ["a silent 20"]);
-        // Another node by that name starts to count from anywhere.
+        // A different node with the same name may start at any number.
         memory.keep(|_| false);
         assert_eq!(seen(&memory.view([heard("a", 1, true, 10)].into_iter(), START)), ["a live 10"]);
     }
 
     #[test]
-    fn the_last_word_stays_when_gossip_has_forgotten_the_node() {
+    fn last_state_outlives_chitchat() {
         let mut memory = Memory::default();
         memory.view([heard("a", 1, true, 10), heard("b", 1, true, 5)].into_iter(), START);
         assert_eq!(seen(&memory.view([heard("b", 1, true, 6)].into_iter(), START)), ["a silent 10", "b live 6"]);
     }
 
     #[test]
-    fn a_restarted_node_keeps_its_word_until_it_speaks_again() {
+    fn restarted_node_keeps_state_until_it_publishes() {
         let mute = |generation| {
             let mut incarnation = heard("a", generation, true, 0);
             incarnation.view.facts = None;
@@ -318,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn the_memory_of_silent_nodes_is_bounded_and_the_living_are_kept() {
+    fn unreachable_nodes_are_evicted_first() {
         let mut memory = Memory::default();
         memory.view((0..MAX_REMEMBERED).map(|i| heard(&format!("n{i:05}"), 1, true, 0)), START);
         let view = memory.view((0..10).map(|i| heard(&format!("a{i}"), 1, true, 0)), START);
@@ -326,20 +318,20 @@ mod tests {
     }
 
     #[test]
-    fn only_a_long_silence_counts_as_an_absence() {
+    fn only_a_long_gap_counts_as_a_return() {
         let (mut memory, a) = (Memory::default(), "a".parse::<NodeName>().unwrap());
         let mut returns = |live, generation, after_ms| {
             let view = memory.view([heard("a", generation, live, 1)].into_iter(), START + Duration::from_millis(after_ms));
             view.nodes[&a].returns
         };
-        assert_eq!([returns(true, 1, 0), returns(true, 1, 9000)], [0, 0], "it was heard all the time");
+        assert_eq!([returns(true, 1, 0), returns(true, 1, 9000)], [0, 0], "never unreachable");
         assert_eq!([returns(false, 1, 10_000), returns(false, 1, 12_900), returns(true, 1, 12_999)], [0, 0, 0]);
         assert_eq!([returns(false, 1, 20_000), returns(true, 1, 23_000), returns(true, 1, 30_000)], [0, 1, 1]);
-        assert_eq!([returns(false, 1, 40_000), returns(true, 2, 50_000)], [1, 2], "another start of it counts on");
+        assert_eq!([returns(false, 1, 40_000), returns(true, 2, 50_000)], [1, 2], "the count survives a restart");
     }
 
     #[test]
-    fn who_is_first_heard_late_was_absent_until_then() {
+    fn late_first_contact_counts_as_a_return() {
         let mut memory = Memory::default();
         let mut returns = |nodes: &[&str], after_ms| -> Vec<usize> {
             let heard = nodes.iter().map(|node| heard(node, 1, true, 1));

@@ -1,8 +1,10 @@
-//! chitchat's messages, taken apart and written again. Pure.
+//! Parses and re-encodes chitchat's messages.
 //!
-//! chitchat takes a message for its own kind's: it asserts what its own code always writes, unpacks whatever it is given, and keeps what it reads. So a
-//! member's bytes are unpacked here, within limits, refused unless they are what an honest chitchat writes, and chitchat reads only what [`Message::write`]
-//! wrote. The layout is chitchat 0.11's (`message.rs`, `digest.rs`, `delta.rs`, `serialize.rs`).
+//! chitchat trusts its peers: it asserts invariants that its own code upholds, decompresses
+//! anything, and keeps what it reads. A member's bytes are therefore decompressed here within
+//! limits, and rejected unless a correct chitchat could have written them. chitchat reads only the
+//! output of [`Message::write`]. The layout is that of chitchat 0.11 (its `message.rs`,
+//! `digest.rs`, `delta.rs` and `serialize.rs`).
 
 pub mod craft;
 
@@ -10,13 +12,15 @@ use super::{keys::MAX_VALUE_BYTES, refusal::Refusal};
 use chitchat::{ChitchatId, ChitchatMessage, Deserializable, Serializable};
 use std::collections::BTreeSet;
 
-/// Greatest version or heartbeat that is read: further than any node counts, and far enough from the end that nobody who counts on from it overflows.
+/// Largest accepted version or heartbeat: beyond any real count, and far enough from overflow.
 pub const MAX_NUMBER: u64 = 1 << 62;
-/// Blocks of one message. With [`BLOCK_BYTES`] they are 2 MiB of keys, more than fits into a datagram unless it is made to.
+/// Blocks per message. With [`BLOCK_BYTES`] this allows 2 MiB, more than an honest datagram expands
+/// to.
 const MAX_BLOCKS: usize = 128;
-/// Most that chitchat puts into a block before it is compressed. One of 64 KiB takes 14 bytes: a datagram could ask for 300 MB.
+/// chitchat's block size before compression. A 64 KiB block can compress to 14 bytes, so an
+/// unchecked datagram could expand to 300 MB.
 const BLOCK_BYTES: usize = 16_384;
-/// Longest key: a service and a server are named in it, of 63 bytes at most.
+/// A key names a service and a server, of at most 63 bytes each.
 const MAX_KEY_BYTES: usize = 256;
 
 const PREFIX: [u8; 3] = [0x53, 0xb0, 0];
@@ -30,57 +34,54 @@ const PLAIN: u8 = 2;
 const NODE: u8 = 0;
 const KEY_VALUE: u8 = 1;
 const SET_MAX_VERSION: u8 = 2;
-/// Set, or deleted. That chitchat can also delete a key after some time is not used here.
+/// Set or deleted. chitchat's delete-after-TTL status is not used.
 const STATUSES: [u8; 2] = [0, 1];
 
-/// What two chitchats say to each other.
+/// A parsed chitchat message.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Message {
     kind: u8,
-    /// Whose gossip it is, in the one kind of message that says it.
+    /// Present only in a SYN.
     pub cluster_id: Option<String>,
-    /// What the sender has of each node.
+    /// The versions that the sender has of each node.
     pub digest: Vec<Mention>,
-    /// What it passes on.
+    /// The changes that it sends.
     pub delta: Vec<Part>,
 }
 
-/// How much somebody has of one start of a node.
+/// The sender's knowledge of one incarnation.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Mention {
-    /// Which start of which node.
     pub id: ChitchatId,
-    /// The last heartbeat heard.
     pub heartbeat: u64,
-    /// Deletions up to this version have been forgotten.
+    /// Tombstones up to this version have been collected.
     pub last_gc_version: u64,
     /// Version of the latest change.
     pub max_version: u64,
 }
 
-/// Changes of one start of a node, in order.
+/// Changes of one incarnation, in order.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Part {
-    /// Which start of which node.
     pub id: ChitchatId,
-    /// As in [`Mention`].
+    /// Tombstones up to this version have been collected.
     pub last_gc_version: u64,
-    /// What comes is all that happened after this version.
+    /// The delta contains all changes after this version.
     pub from_version: u64,
-    /// Version of the last change in it; 0 if there is none.
+    /// Version of the last change; 0 if there is none.
     pub max_version: u64,
-    /// How many there are.
+    /// Number of changes.
     pub count: usize,
-    /// The changes as they were written.
+    /// The changes, still encoded.
     pub changes: Vec<u8>,
     closed: bool,
 }
 
 impl Message {
-    /// Takes a message apart.
+    /// Parses a message.
     ///
     /// # Errors
-    /// If no honest chitchat would have written it.
+    /// A correct chitchat would not have written it.
     pub fn read(mut bytes: &[u8]) -> Result<Self, Refusal> {
         let bytes = &mut bytes;
         if get::<[u8; 3]>(bytes)? != PREFIX {
@@ -103,25 +104,22 @@ impl Message {
         if bytes.is_empty() { Ok(message) } else { Err(Refusal::Layout) }
     }
 
-    /// It asks for what the sender does not have.
     pub fn is_question(&self) -> bool {
         self.kind == SYN
     }
 
-    /// It answers a question, and asks back.
     pub fn is_answer(&self) -> bool {
         self.kind == SYN_ACK
     }
 
-    /// It answers an answer.
     pub fn is_last(&self) -> bool {
         self.kind == ACK
     }
 
-    /// The message for chitchat.
+    /// Converts the message to chitchat's type.
     ///
     /// # Errors
-    /// Where chitchat does not read what is written here: texts that are not UTF-8.
+    /// A string is not UTF-8.
     pub fn write(&self) -> Result<ChitchatMessage, Refusal> {
         ChitchatMessage::deserialize(&mut &self.to_bytes()?[..]).map_err(|_| Refusal::Layout)
     }
@@ -155,7 +153,7 @@ impl Message {
         }
         for block in items.chunks(BLOCK_BYTES) {
             bytes.push(PLAIN);
-            u16::try_from(block.len()).expect("a block is of 16 KiB at most").serialize(bytes);
+            u16::try_from(block.len()).expect("a block has at most 16 KiB").serialize(bytes);
             bytes.extend_from_slice(block);
         }
         bytes.push(END);
@@ -228,7 +226,7 @@ fn parts(mut items: &[u8]) -> Result<Vec<Part>, Refusal> {
             }
             KEY_VALUE => {
                 let (key, value) = (take(items)?, take(items)?);
-                // Not only to be tidy: chitchat cuts keys after their first byte.
+                // Keys must be ASCII, because chitchat slices them after the first byte.
                 if !key.is_ascii() || key.len() > MAX_KEY_BYTES || value.len() > MAX_VALUE_BYTES {
                     return Err(Refusal::Text);
                 }
@@ -241,7 +239,7 @@ fn parts(mut items: &[u8]) -> Result<Vec<Part>, Refusal> {
             }
             SET_MAX_VERSION => {
                 let version = number(items)?;
-                // LocalState of a node of whom there is no change to pass on, and then nothing else.
+                // Valid only as the sole item of a node's delta.
                 let part = parts.last_mut().filter(|part| part.count == 0).ok_or(Refusal::Order)?;
                 part.add(version, &begun[..begun.len() - items.len()])?;
                 part.closed = true;
@@ -253,7 +251,7 @@ fn parts(mut items: &[u8]) -> Result<Vec<Part>, Refusal> {
 }
 
 impl Part {
-    /// Each change has a higher version than the one before it, and than that from which on they are.
+    /// Appends a change. Versions must increase, starting above `from_version`.
     fn add(&mut self, version: u64, change: &[u8]) -> Result<(), Refusal> {
         if version <= self.max_version.max(self.from_version) {
             return Err(Refusal::Order);

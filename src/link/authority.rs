@@ -1,10 +1,11 @@
-//! The cluster's own CA: makes itself, signs nodes' and remote identities' certificates.
+//! The cluster's built-in CA, which issues certificates to nodes and remote identities.
 //!
-//! All keys are Ed25519 (RFC 8032, RFC 8410). The CA may sign leaves only (path length 0). Its name holds part of its key, so that two CAs of
-//! one cluster are never taken for each other.
+//! All keys are Ed25519 (RFC 8032, RFC 8410). The CA may only sign leaves (path length 0). Its name
+//! includes part of its key, so two CAs of one cluster are never confused.
 //!
-//! A CA counts as long as it is in the list of trusted CAs: TLS does not look at the dates of what it trusts, so a CA that was never rotated
-//! does not stop its cluster after ten years. The dates are there for people and for other programs.
+//! A CA is valid for as long as it is in the trusted list. TLS ignores the dates of trust anchors,
+//! so a CA that was never rotated keeps working after ten years. The dates are for operators and
+//! other programs.
 
 use super::{
     certificate::{self, Certificate, IDENTITY_SAN, NODE_SAN, access_word, role_words},
@@ -25,52 +26,46 @@ use time::OffsetDateTime;
 use x509_parser::{certification_request::X509CertificationRequest, oid_registry::OID_SIG_ED25519, prelude::FromDer};
 use zeroize::Zeroizing;
 
-/// How long a node's certificate lasts. It is renewed after two thirds of that.
+/// Lifetime of a node certificate. It is renewed after two thirds of this.
 pub const NODE_LIFETIME: Duration = Duration::from_secs(30 * 86_400);
-/// How long a CA lasts: rotating it is an operator's decision.
+/// Lifetime of a CA. Rotation is left to the operator.
 pub const AUTHORITY_LIFETIME: Duration = Duration::from_secs(10 * 365 * 86_400);
-/// Certificates are valid from so long before they are made, for machines whose clocks are slow.
+/// Certificates are backdated by this much to tolerate slow clocks.
 pub const BACKDATED: Duration = Duration::from_secs(86_400);
-/// Most bytes of a certificate request. Ours have about 200.
+/// Size limit of a certificate request. The agent's own are about 200 bytes.
 pub const MAX_REQUEST_BYTES: usize = 4 << 10;
 
-/// The last second that a certificate can name (RFC 5280 §4.1.2.5): 9999-12-31T23:59:59Z.
+/// The latest time a certificate can express (RFC 5280 §4.1.2.5): 9999-12-31T23:59:59Z.
 const LAST_UNIX_S: u64 = 253_402_300_799;
-/// subject serialNumber (RFC 4519 §2.31).
+/// OID of the subject's serialNumber (RFC 4519 §2.31).
 const SERIAL_NUMBER: [u64; 4] = [2, 5, 4, 5];
 
-/// A CA with its private key (Ed25519), wiped when dropped.
+/// A CA certificate with its Ed25519 private key, which is zeroed on drop.
 pub struct Authority {
     certificate: Vec<u8>,
     key: NodeKey,
 }
 
-/// The errors of a CA.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum AuthorityError {
     /// The stored CA cannot be used.
-    #[error("not a ca certificate with its key: {0}")]
+    #[error("invalid CA certificate or key: {0}")]
     Unusable(String),
-    /// The request is malformed.
-    #[error("the certificate request cannot be signed: {0}")]
+    #[error("invalid certificate request: {0}")]
     Request(String),
 }
 
-/// The content of a node's certificate.
+/// The subject of a node certificate.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NodeSubject<'a> {
-    /// The cluster.
     pub cluster_id: &'a str,
-    /// The node.
     pub name: &'a NodeName,
-    /// Its number.
     pub id: NodeId,
-    /// Its roles.
     pub roles: &'a Roles,
 }
 
 impl Authority {
-    /// A new CA for a cluster. `now`: Unix time.
+    /// Generates a CA for a cluster. `now` is Unix time.
     pub fn make(cluster_id: &str, now: Duration) -> Self {
         let key = NodeKey::generate();
         let mut params = params(now, AUTHORITY_LIFETIME);
@@ -78,44 +73,44 @@ impl Authority {
         params.distinguished_name.push(DnType::OrganizationName, cluster_id);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let certificate = params.self_signed(&*signing(&key)).expect("the fields above are all legal");
+        let certificate = params.self_signed(&*signing(&key)).expect("the certificate parameters are valid");
         Self { certificate: certificate.der().to_vec(), key }
     }
 
-    /// Reads what [`Authority::certificate`] and [`Authority::pkcs8`] gave.
+    /// Loads a CA from the output of [`Authority::certificate`] and [`Authority::pkcs8`].
     ///
     /// # Errors
-    /// [`AuthorityError::Unusable`]: it is no CA, or the key is another's.
+    /// [`AuthorityError::Unusable`] if the certificate is not a CA or the key does not match it.
     pub fn from_parts(certificate: &[u8], pkcs8: &[u8]) -> Result<Self, AuthorityError> {
         let unusable = |why: &dyn fmt::Display| AuthorityError::Unusable(why.to_string());
         let x509 = certificate::read(certificate).map_err(|error| unusable(&error))?;
         let key = NodeKey::from_pkcs8(pkcs8).map_err(|error| unusable(&error))?;
         if !certificate::is_authority(&x509) {
-            return Err(unusable(&"the certificate may not sign others"));
+            return Err(unusable(&"not a CA certificate"));
         }
         if certificate::key(&x509) != Some(key.public()) {
-            return Err(unusable(&format_args!("the certificate is for another key than {}", key.public())));
+            return Err(unusable(&format_args!("the certificate does not match key {}", key.public())));
         }
         Ok(Self { certificate: certificate.to_vec(), key })
     }
 
-    /// Its certificate (DER).
+    /// The CA certificate (DER).
     pub fn certificate(&self) -> &[u8] {
         &self.certificate
     }
 
-    /// Its private key, for the disk and for other directors.
+    /// The private key, for storage and for transfer to other directors.
     pub fn pkcs8(&self) -> Zeroizing<Vec<u8>> {
         Zeroizing::new(self.key.pkcs8().to_vec())
     }
 
-    /// SHA-256 of its certificate.
+    /// SHA-256 of the certificate.
     pub fn fingerprint(&self) -> Fingerprint {
         crate::link::fingerprint::fingerprint(&self.certificate)
     }
 
-    /// Signs a node's request ([`request`]). Gives the certificate and the key that the request proves to hold: the caller decides whether that
-    /// key may have it. What the request says of the subject does not count.
+    /// Signs a node's [`request`], ignoring any subject in it. The caller must check that the
+    /// certificate's key is entitled to this subject.
     ///
     /// # Errors
     /// [`AuthorityError::Request`]: see [`requested_key`].
@@ -131,10 +126,10 @@ impl Authority {
         self.sign_leaf(params, key)
     }
 
-    /// Makes a remote identity's certificate with a key of its own: (certificate, private key as PKCS#8).
+    /// Generates a key for a remote identity. Returns its certificate and the PKCS#8 private key.
     ///
     /// # Errors
-    /// [`AuthorityError`]: the subject makes no certificate that could be read again.
+    /// [`AuthorityError`] if the resulting certificate cannot be parsed.
     pub fn make_identity(
         &self,
         cluster_id: &str,
@@ -173,33 +168,34 @@ impl fmt::Debug for Authority {
     }
 }
 
-/// A certificate request (PKCS#10, DER) for a node's key.
+/// Builds a certificate request (PKCS#10, DER) for a node key.
 pub fn request(key: &NodeKey) -> Vec<u8> {
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
-    params.serialize_request(&*signing(key)).expect("a request without wishes is legal").der().to_vec()
+    params.serialize_request(&*signing(key)).expect("an empty request is valid").der().to_vec()
 }
 
-/// The key that a request is for and proves to hold.
+/// Verifies a request's self-signature and returns its public key.
 ///
 /// # Errors
-/// [`AuthorityError::Request`]: too long, not PKCS#10, not an Ed25519 key, or not signed by that key.
+/// [`AuthorityError::Request`] if it is too long, not PKCS#10, not for an Ed25519 key, or not
+/// signed by that key.
 pub fn requested_key(csr: &[u8]) -> Result<PublicKey, AuthorityError> {
     let refused = |why: &str| AuthorityError::Request(why.to_owned());
     if csr.len() > MAX_REQUEST_BYTES {
-        return Err(refused("it is too long"));
+        return Err(refused("too long"));
     }
     let Ok(([], request)) = X509CertificationRequest::from_der(csr) else {
-        return Err(refused("it is no PKCS#10 request"));
+        return Err(refused("not PKCS#10"));
     };
     let info = &request.certification_request_info;
     let ours = [&info.subject_pki.algorithm, &request.signature_algorithm].iter().all(|used| used.algorithm == OID_SIG_ED25519);
     let key: Result<[u8; 32], _> = info.subject_pki.subject_public_key.data.as_ref().try_into();
-    let (true, Ok(key)) = (ours, key) else { return Err(refused("its key is not an Ed25519 key")) };
-    // Over the bytes as they came, not over what they were understood to mean.
+    let (true, Ok(key)) = (ours, key) else { return Err(refused("not an Ed25519 key")) };
+    // Verify the bytes as received, not a re-encoding.
     UnparsedPublicKey::new(&ED25519, key)
         .verify(info.raw, &request.signature_value.data)
-        .map_err(|_| refused("it is not signed with the key that it is for"))?;
+        .map_err(|_| refused("not signed with the key it contains"))?;
     Ok(PublicKey(key))
 }
 
@@ -216,25 +212,25 @@ impl PublicKeyData for SubjectKey {
     }
 }
 
-/// The key in rcgen's form, wiped when dropped.
+/// Converts the key to rcgen's type, zeroed on drop.
 fn signing(key: &NodeKey) -> Zeroizing<KeyPair> {
     let der = PrivatePkcs8KeyDer::from(key.pkcs8());
-    Zeroizing::new(KeyPair::from_pkcs8_der_and_sign_algo(&der, &PKCS_ED25519).expect("ring has read this key before"))
+    Zeroizing::new(KeyPair::from_pkcs8_der_and_sign_algo(&der, &PKCS_ED25519).expect("ring has already parsed this key"))
 }
 
 fn dns(name: &str) -> SanType {
     SanType::DnsName(name.try_into().expect("our names are ASCII"))
 }
 
-/// A certificate that begins before `now` and lasts for `lifetime` from it, with a number of its own.
+/// Parameters with a random serial number, valid from before `now` until `now + lifetime`.
 fn params(now: Duration, lifetime: Duration) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     params.not_before = date(now.saturating_sub(BACKDATED));
     params.not_after = date(now.saturating_add(lifetime));
     let mut serial = [0; 16];
-    SystemRandom::new().fill(&mut serial).expect("the kernel gives randomness");
-    // Positive and never zero, as RFC 5280 §4.1.2.2 wants it.
+    SystemRandom::new().fill(&mut serial).expect("the system RNG works");
+    // Positive and non-zero, as RFC 5280 §4.1.2.2 requires.
     serial[0] = serial[0] & 0x7f | 0x40;
     params.serial_number = Some(serial.to_vec().into());
     params
@@ -242,7 +238,7 @@ fn params(now: Duration, lifetime: Duration) -> CertificateParams {
 
 fn date(unix: Duration) -> OffsetDateTime {
     let seconds = unix.as_secs().min(LAST_UNIX_S);
-    OffsetDateTime::from_unix_timestamp(seconds.cast_signed()).expect("years up to 9999 are dates")
+    OffsetDateTime::from_unix_timestamp(seconds.cast_signed()).expect("years up to 9999 are valid")
 }
 
 #[cfg(test)]

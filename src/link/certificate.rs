@@ -1,18 +1,21 @@
-//! The content of a certificate, in one form for the cluster's own CA and for an external one.
+//! Certificate contents, in one format for the built-in CA and for external CAs.
 //!
 //! | field | node | remote identity |
 //! |---|---|---|
-//! | subject CN, exactly one | the node's name | the identity's name |
+//! | subject CN, exactly one | node name | identity name |
 //! | subject OU | `lvs-director`, `lvs-real-server`, `lvs-witness` | `lvs-admin` or `lvs-read-only` |
 //! | extended key usage | serverAuth and clientAuth | clientAuth |
-//! | SAN DNS (own CA only) | `node.lvs-agent` | `identity.lvs-agent` |
-//! | subject O (own CA only) | the cluster's identity | the same |
-//! | subject serialNumber (own CA only) | the node's number | |
+//! | SAN DNS (built-in CA only) | `node.lvs-agent` | `identity.lvs-agent` |
+//! | subject O (built-in CA only) | cluster ID | cluster ID |
+//! | subject serialNumber (built-in CA only) | node ID | |
 //!
-//! Several roles are words of one OU, with spaces between (`OU=lvs-director lvs-real-server`), or an OU for each, or both. OUs without a word
-//! that begins with `lvs-` do not concern this program; a word that does and is none of these is an error, for it is a typing error. Cluster
-//! and number count only with the SAN of the own CA: in an organisation's own certificates, O and serialNumber mean what they mean there.
-//! The key usage is TLS's to check: a remote identity of the own CA cannot be a server, hence no node.
+//! Several roles may share one OU, separated by spaces (`OU=lvs-director lvs-real-server`), or have
+//! an OU each, or both. Words that do not start with `lvs-` are ignored; an unknown `lvs-` word is
+//! treated as a typo and rejected. Cluster ID and node ID are read only if the built-in CA's SAN is
+//! present, because O and serialNumber mean other things in an organisation's own certificates.
+//!
+//! TLS checks the key usage. A remote identity issued by the built-in CA cannot act as a server,
+//! and hence not as a node.
 
 use super::fingerprint::fingerprint;
 use crate::model::{Access, Fingerprint, IdentityName, NodeId, NodeName, PublicKey, Role, Roles};
@@ -27,73 +30,61 @@ use x509_parser::{
     prelude::FromDer,
 };
 
-/// Most bytes of a certificate.
 pub const MAX_CERTIFICATE_BYTES: usize = 16 << 10;
-/// Most bytes of a cluster's identity.
 const MAX_CLUSTER_ID_BYTES: usize = 64;
-/// The SAN that marks a node's certificate of a cluster's own CA.
+/// The SAN that marks a node certificate issued by the built-in CA.
 pub(super) const NODE_SAN: &str = "node.lvs-agent";
-/// The SAN that marks a remote identity's certificate of a cluster's own CA.
+/// The SAN that marks a remote identity's certificate issued by the built-in CA.
 pub(super) const IDENTITY_SAN: &str = "identity.lvs-agent";
-/// The prefix of the words in OU that this program reads.
+/// Prefix of the OU words that the agent interprets.
 const PREFIX: &str = "lvs-";
 
-/// The holder of a certificate.
+/// The owner of a certificate.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Subject {
-    /// A node's.
     Node {
-        /// Its name.
         name: NodeName,
-        /// What it may do.
         roles: Roles,
-        /// Its number; a certificate that was made elsewhere has none.
+        /// Absent in certificates from an external CA.
         id: Option<NodeId>,
     },
-    /// A remote administrator's.
+    /// A remote API user.
     Identity {
-        /// Its name.
         name: IdentityName,
-        /// What it may do.
         access: Access,
     },
 }
 
-/// A certificate that was decoded. Whether it is trusted is decided by TLS, not here.
+/// A parsed certificate. Parsing does not establish trust; TLS does.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Certificate {
-    /// SHA-256 of it.
+    /// SHA-256 of `der`.
     pub fingerprint: Fingerprint,
-    /// Whose.
     pub subject: Subject,
-    /// The cluster it is for; a certificate that was made elsewhere does not say.
+    /// Absent in certificates from an external CA.
     pub cluster_id: Option<String>,
     /// The key, if it is an Ed25519 key.
     pub key: Option<PublicKey>,
-    /// Unix seconds.
     pub not_before_unix_s: u64,
-    /// Unix seconds.
     pub not_after_unix_s: u64,
-    /// All of it.
     pub der: Vec<u8>,
 }
 
-/// Why a certificate cannot be used here.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BadCertificate {
-    /// No X.509 certificate, or one that is too long.
+    /// Not X.509, or too long.
     #[error("not a certificate: {0}")]
     Unreadable(String),
-    /// It does not say who its holder is.
-    #[error("the certificate does not say whose it is: {0}")]
+    /// The subject does not identify a node or a remote identity.
+    #[error("invalid certificate subject: {0}")]
     Subject(String),
 }
 
 impl Certificate {
-    /// Reads one (DER, at most 16 KiB).
+    /// Parses a DER certificate of at most 16 KiB.
     ///
     /// # Errors
-    /// Whatever is not a certificate of the form above.
+    /// [`BadCertificate`] if it is not in the format described at the top of this module.
     pub fn parse(der: &[u8]) -> Result<Self, BadCertificate> {
         let x509 = read(der)?;
         let marks = OwnSans::of(&x509)?;
@@ -120,32 +111,32 @@ pub(super) fn access_word(access: Access) -> String {
     format!("{PREFIX}{access}")
 }
 
-/// An X.509 certificate and nothing after it.
+/// Parses exactly one X.509 certificate, rejecting trailing data.
 pub(super) fn read(der: &[u8]) -> Result<X509Certificate<'_>, BadCertificate> {
     let unreadable = |why: &str| BadCertificate::Unreadable(why.to_owned());
     if der.len() > MAX_CERTIFICATE_BYTES {
-        return Err(BadCertificate::Unreadable(format!("{} bytes are more than {MAX_CERTIFICATE_BYTES}", der.len())));
+        return Err(BadCertificate::Unreadable(format!("{} bytes exceed the limit of {MAX_CERTIFICATE_BYTES}", der.len())));
     }
     match X509Certificate::from_der(der) {
         Ok(([], x509)) => Ok(x509),
-        Ok(_) => Err(unreadable("something comes after it")),
-        Err(_) => Err(unreadable("it is no X.509 certificate")),
+        Ok(_) => Err(unreadable("trailing data")),
+        Err(_) => Err(unreadable("invalid X.509")),
     }
 }
 
-/// Whether a certificate may sign others.
+/// True for a CA certificate.
 pub(super) fn is_authority(x509: &X509Certificate<'_>) -> bool {
     x509.basic_constraints().ok().flatten().is_some_and(|constraints| constraints.value.ca)
 }
 
-/// The Ed25519 key that a certificate is for.
+/// The certificate's public key, if it is Ed25519.
 pub(super) fn key(x509: &X509Certificate<'_>) -> Option<PublicKey> {
     let info = x509.public_key();
     let bytes = info.subject_public_key.data.as_ref();
     (info.algorithm.algorithm == OID_SIG_ED25519).then(|| bytes.try_into().ok().map(PublicKey)).flatten()
 }
 
-/// Which SANs of the own CA a certificate has.
+/// Marker SANs of the built-in CA that are present in a certificate.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 struct OwnSans {
     node: bool,
@@ -155,7 +146,7 @@ struct OwnSans {
 impl OwnSans {
     fn of(x509: &X509Certificate<'_>) -> Result<Self, BadCertificate> {
         let names =
-            x509.subject_alternative_name().map_err(|_| BadCertificate::Unreadable("its names make no sense".to_owned()))?;
+            x509.subject_alternative_name().map_err(|_| BadCertificate::Unreadable("malformed subject alternative names".to_owned()))?;
         let names = names.map(|extension| extension.value.general_names.as_slice()).unwrap_or_default();
         let has = |wanted: &str| names.iter().any(|name| matches!(name, GeneralName::DNSName(dns) if *dns == wanted));
         Ok(Self { node: has(NODE_SAN), identity: has(IDENTITY_SAN) })
@@ -173,7 +164,7 @@ fn subject(x509: &X509Certificate<'_>, marks: OwnSans) -> Result<Subject, BadCer
         (None, []) => {
             return Err(wrong("its OU has none of lvs-director, lvs-real-server, lvs-witness, lvs-admin, lvs-read-only"));
         }
-        _ => return Err(wrong("its OU says more than one of node, lvs-admin and lvs-read-only")),
+        _ => return Err(wrong("its OU specifies more than one of node, lvs-admin and lvs-read-only")),
     };
     let matches = match subject {
         Subject::Node { .. } => !marks.identity,
@@ -182,11 +173,11 @@ fn subject(x509: &X509Certificate<'_>, marks: OwnSans) -> Result<Subject, BadCer
     if matches { Ok(subject) } else { Err(wrong("its OU and its alternative name contradict each other")) }
 }
 
-/// Our words in the subject's OUs.
+/// Extracts roles and access levels from the subject's OUs.
 fn words(x509: &X509Certificate<'_>) -> Result<(BTreeSet<Role>, Vec<Access>), BadCertificate> {
     let (mut roles, mut accesses) = (BTreeSet::new(), BTreeSet::new());
     for unit in texts(x509, OID_X509_ORGANIZATIONAL_UNIT) {
-        // An OU that cannot be decoded cannot hold our words.
+        // Ignore OUs that cannot be decoded.
         for word in unit.unwrap_or_default().split_ascii_whitespace() {
             let Some(word) = word.strip_prefix(PREFIX) else { continue };
             let access = [Access::Admin, Access::ReadOnly].into_iter().find(|access| access.to_string() == word);
@@ -202,7 +193,7 @@ fn words(x509: &X509Certificate<'_>) -> Result<(BTreeSet<Role>, Vec<Access>), Ba
 
 fn unknown(word: &str) -> String {
     let word: String = word.chars().take(40).collect();
-    format!("its OU says `{PREFIX}{}`, which is neither a role nor an access", word.escape_default())
+    format!("its OU contains `{PREFIX}{}`, which is neither a role nor an access level", word.escape_default())
 }
 
 fn name<T: FromStr>(x509: &X509Certificate<'_>) -> Result<T, BadCertificate>
@@ -217,25 +208,25 @@ where
 fn node_id(x509: &X509Certificate<'_>) -> Result<NodeId, BadCertificate> {
     let text = only(x509, OID_X509_SERIALNUMBER, "serialNumber")?;
     let number = text.parse().ok().filter(|number: &u64| number.to_string() == text);
-    number.map(NodeId).ok_or_else(|| wrong("serialNumber is no node's number"))
+    number.map(NodeId).ok_or_else(|| wrong("serialNumber is not a node ID"))
 }
 
 fn cluster_id(x509: &X509Certificate<'_>) -> Result<String, BadCertificate> {
     let text = only(x509, OID_X509_ORGANIZATION_NAME, "O")?;
     let legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
     if text.is_empty() || text.len() > MAX_CLUSTER_ID_BYTES || !text.bytes().all(legal) {
-        return Err(wrong("O is no cluster's identity"));
+        return Err(wrong("O is not a cluster ID"));
     }
     Ok(text.to_owned())
 }
 
-/// The one value that a field of the subject has.
+/// Returns the value of a subject field that must occur exactly once.
 fn only<'a>(x509: &'a X509Certificate<'_>, field: Oid<'static>, called: &str) -> Result<&'a str, BadCertificate> {
     let mut found = texts(x509, field);
     match (found.next(), found.next()) {
         (Some(Some(text)), None) => Ok(text),
         (Some(None), None) => {
-            Err(wrong(&format!("its {called} is in an alphabet that is not used here: use UTF8String or PrintableString")))
+            Err(wrong(&format!("its {called} has an unsupported string type: use UTF8String or PrintableString")))
         }
         (None, _) => Err(wrong(&format!("its subject has no {called}"))),
         (Some(_), Some(_)) => Err(wrong(&format!("its subject has more than one {called}"))),

@@ -1,56 +1,48 @@
-//! The one codec of the project: bincode with a size limit in both directions, and nothing left over.
+//! The project's binary codec: bincode with size limits in both directions and no trailing bytes.
 //!
-//! bincode 2 is frozen (RUSTSEC-2025-0141), so that only this file names it.
+//! bincode 2 is unmaintained (RUSTSEC-2025-0141), so only this module refers to it.
 
 use super::levels::{Reader, Schema, Writer};
 use crate::model::Level;
 use serde::{Serialize, de::DeserializeOwned};
 use std::{io, marker::PhantomData};
 
-/// Why a value could not be made into bytes, or bytes into a value.
 #[derive(Debug, thiserror::Error)]
 pub enum CodecError {
-    /// More bytes than the caller allows.
     #[error("message of {bytes} bytes is longer than the limit of {limit}")]
     TooLong {
-        /// How many there are.
         bytes: usize,
-        /// How many there may be.
         limit: usize,
     },
-    /// The value cannot be written in this format.
     #[error("value cannot be encoded")]
     Encode(#[source] bincode::error::EncodeError),
-    /// The value uses something that builds of this level do not know.
+    /// The value uses a feature that builds of this level do not support.
     #[error("`{key}` needs cluster level {needed}, and the cluster is at level {level}")]
     NeedsLevel {
-        /// What users call it.
+        /// The feature's user-facing name.
         key: &'static str,
-        /// The level that added it.
+        /// The level that introduced it.
         needed: Level,
-        /// The level at which it was to be encoded.
+        /// The level requested for encoding.
         level: Level,
     },
     /// A newer build wrote the bytes.
-    #[error("it is of cluster level {0}, and this version of lvs-agent supports levels up to {max}", max = Level::MAX)]
+    #[error("the data is at cluster level {0}, but this version of lvs-agent supports levels up to {max}", max = Level::MAX)]
     UnsupportedLevel(Level),
-    /// The bytes are no such value.
-    #[error("bytes are no valid message")]
+    #[error("message cannot be decoded")]
     Decode(#[source] bincode::error::DecodeError),
-    /// The bytes are no compressed message, or cannot be compressed.
     #[error("message cannot be compressed or decompressed")]
     Compression(#[source] io::Error),
-    /// A whole value, and then more.
-    #[error("{0} bytes are left over after the message")]
+    #[error("{0} trailing bytes after the message")]
     LeftOver(usize),
 }
 
-/// The bytes of `value` at level 1, which every build reads; at most `limit`.
+/// Encodes `value` at level 1, which every build can read, in at most `limit` bytes.
 pub fn encode<T: Serialize>(value: &T, limit: usize) -> Result<Vec<u8>, CodecError> {
     encode_by(value, &Schema::of_messages(), limit)
 }
 
-/// The bytes of `value` as builds of `level` read them; at most `limit`.
+/// Encodes `value` for builds of `level`, in at most `limit` bytes.
 pub fn encode_at<T: Serialize>(value: &T, level: Level, limit: usize) -> Result<Vec<u8>, CodecError> {
     encode_by(value, &Schema::at(level), limit)
 }
@@ -77,29 +69,28 @@ fn write_by<T: Serialize>(value: &T, schema: &Schema, mut out: &mut dyn io::Writ
     })
 }
 
-/// Values that go out together: each is encoded once, as it comes, and they are given out as lists of at most so many bytes, which [`decode`] takes as `Vec`s.
-/// It keeps its room when it is cleared.
+/// Batches values into lists of bounded size, which [`decode`] reads as `Vec`s. Each value is
+/// encoded once, when pushed. Buffers are reused.
 #[derive(Debug)]
 pub struct Lists<T> {
     limit: usize,
-    /// All values, one after the other.
+    /// Encoded values, concatenated.
     values: Vec<u8>,
-    /// Where each of them ends.
+    /// End offset of each value.
     ends: Vec<usize>,
     list: Vec<u8>,
     of: PhantomData<fn(T)>,
 }
 
 impl<T: Serialize> Lists<T> {
-    /// A list of more values than its count has room for is cut.
+    /// Bytes reserved for a list's length prefix. Lists are split before the count outgrows it.
     const COUNT_BYTES: usize = 3;
 
-    /// No values yet. `limit`: of each list.
+    /// `limit` is the maximum size of each list in bytes.
     pub fn new(limit: usize) -> Self {
         Self { limit, values: Vec::new(), ends: Vec::new(), list: Vec::new(), of: PhantomData }
     }
 
-    /// Takes one value in.
     pub fn push(&mut self, value: &T) -> Result<(), CodecError> {
         let begin = self.values.len();
         let encoded = bincode::serde::encode_into_std_write(value, &mut self.values, bincode::config::standard());
@@ -116,7 +107,7 @@ impl<T: Serialize> Lists<T> {
         Err(refused)
     }
 
-    /// Gives out all values, in their order, in as few lists as they fit, and forgets them.
+    /// Emits all values in order, in as few lists as possible, and clears the batch.
     pub fn drain(&mut self, mut each: impl FnMut(&[u8])) {
         let (mut first, mut from) = (0, 0);
         while first < self.ends.len() {
@@ -124,9 +115,9 @@ impl<T: Serialize> Lists<T> {
             let count = self.ends[first..].iter().take(usize::from(u16::MAX)).take_while(|end| fits(end)).count();
             let to = self.ends[first + count - 1];
             self.list.clear();
-            // As a `Vec`: how many there are, then each of them.
+            // Same layout as a `Vec`: the count, then the elements.
             bincode::serde::encode_into_std_write(count, &mut self.list, bincode::config::standard())
-                .expect("a number can be written into memory");
+                .expect("writing to a Vec cannot fail");
             self.list.extend_from_slice(&self.values[from..to]);
             each(&self.list);
             (first, from) = (first + count, to);
@@ -136,12 +127,12 @@ impl<T: Serialize> Lists<T> {
     }
 }
 
-/// The value that `bytes` are, if they are at most `limit` and exactly one value.
+/// Decodes exactly one value from at most `limit` bytes.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8], limit: usize) -> Result<T, CodecError> {
     decode_at(bytes, Level::FIRST, limit)
 }
 
-/// The same for bytes that were encoded at `level`.
+/// Like [`decode`], for bytes encoded at `level`.
 pub fn decode_at<T: DeserializeOwned>(bytes: &[u8], level: Level, limit: usize) -> Result<T, CodecError> {
     if !level.is_supported() {
         return Err(CodecError::UnsupportedLevel(level));
@@ -156,8 +147,10 @@ pub fn decode_at<T: DeserializeOwned>(bytes: &[u8], level: Level, limit: usize) 
     }
 }
 
-/// Decodes with a bound on what lengths inside the message may make bincode allocate. bincode takes that bound as a constant and counts a
-/// value's size in memory (8 bytes for a number that took 1 on the wire), hence steps, each 16 times the longest message it serves.
+/// Decodes with a bound on the allocations that length prefixes can trigger.
+///
+/// bincode needs the bound as a constant and counts in-memory sizes (8 bytes for a number that took
+/// 1 on the wire). Hence the size classes, each allowing 16 times its longest message.
 fn decode_bounded<T: DeserializeOwned>(bytes: &[u8], schema: &Schema) -> Result<(T, usize), bincode::error::DecodeError> {
     const SMALL: usize = 64 << 10;
     const LARGE: usize = 4 << 20;
@@ -181,13 +174,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_encoded_is_decoded(sample: Sample) {
+        fn values_round_trip(sample: Sample) {
             let bytes = encode(&sample, 1 << 20).unwrap();
             prop_assert_eq!(decode::<Sample>(&bytes, bytes.len()).unwrap(), sample);
         }
 
         #[test]
-        fn random_bytes_are_refused_or_a_value_but_never_a_panic(bytes: Vec<u8>) {
+        fn random_bytes_never_panic(bytes: Vec<u8>) {
             if let Ok(sample) = decode::<Sample>(&bytes, 1 << 20) {
                 prop_assert!(encode(&sample, 1 << 20).is_ok());
             }
@@ -196,7 +189,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn lists_have_all_values_in_order_and_are_as_few_as_fit(values in proptest::collection::vec("[a-z]{0,60}", 0..400)) {
+        fn lists_keep_order_and_are_minimal(values in proptest::collection::vec("[a-z]{0,60}", 0..400)) {
             let mut lists = Lists::new(100);
             for _ in 0..2 {
                 values.iter().for_each(|value| lists.push(value).unwrap());
@@ -212,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_fits_no_list_is_refused_and_the_others_stay() {
+    fn oversized_value_is_rejected_and_others_remain() {
         let mut lists = Lists::new(20);
         lists.push(&"one".to_owned()).unwrap();
         assert!(matches!(lists.push(&"x".repeat(17)), Err(CodecError::TooLong { bytes: 21, limit: 20 })));
@@ -223,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn many_small_numbers_fit_the_bound_on_memory() {
+    fn small_numbers_fit_the_allocation_bound() {
         for count in [60 << 10, 3 << 20, 5 << 20] {
             let sample = vec![1_u64; count];
             let bytes = encode(&sample, usize::MAX).unwrap();
@@ -232,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn longer_than_the_limit_is_refused_in_both_directions() {
+    fn size_limit_applies_in_both_directions() {
         let text = "x".repeat(100);
         assert!(matches!(encode(&text, 100), Err(CodecError::TooLong { bytes: 101, limit: 100 })));
         let bytes = encode(&text, 101).unwrap();
@@ -240,15 +233,15 @@ mod tests {
     }
 
     #[test]
-    fn left_over_bytes_are_refused() {
+    fn trailing_bytes_are_rejected() {
         let mut bytes = encode(&7_u32, 10).unwrap();
         bytes.push(0);
         assert!(matches!(decode::<u32>(&bytes, 10), Err(CodecError::LeftOver(1))));
     }
 
     #[test]
-    fn a_length_that_lies_is_refused_before_memory_is_taken() {
-        // A string that says it is 2^60 bytes long.
+    fn bogus_length_is_rejected_before_allocating() {
+        // A string that claims to be 2^60 bytes long.
         let mut bytes = vec![253];
         bytes.extend_from_slice(&(1_u64 << 60).to_le_bytes());
         assert!(matches!(decode::<String>(&bytes, 100), Err(CodecError::Decode(_))));

@@ -1,18 +1,21 @@
-//! Seals every datagram between agents, gossip and lease alike, and opens those of others.
+//! Encrypts and authenticates gossip and lease datagrams.
 //!
-//! Two forms of datagram, see [`header`](Header) for their layout:
+//! A datagram has one of two forms (see [`Header`] for the layout):
 //!
-//! - **Signed**: sealed with a key that follows from the cluster's ring, so that nobody reads it who is no member, and signed by its sender, so that members
-//!   cannot speak for each other. It also carries the X25519 key of the sender's session, and so binds that to node, session, kind and cluster.
-//! - **Paired**: sealed with a key that follows from the ring and from the secret of the two sessions' X25519 keys, one for each direction. Nobody but the
-//!   two can make it, so it needs no signature, which costs a hundred times as much.
+//! - **Signed**: encrypted under a key derived from the cluster's key ring, so non-members cannot
+//!   read it, and signed by the sender, so members cannot impersonate each other. It carries the
+//!   sender's X25519 session key and binds that key to node, session, kind and cluster.
+//! - **Paired**: encrypted under a per-direction key derived from the ring and the X25519 secret of
+//!   the two sessions. Only those two sessions can produce it, so it needs no signature, which
+//!   would cost a hundred times as much.
 //!
-//! A node uses the paired form as soon as the other has shown that it knows this node's session: the other's datagrams name it. Until then, and to whoever
-//! has forgotten it, it signs. The receiver's number is sealed too, without being sent.
+//! A node sends signed datagrams until the peer's datagrams name the node's current session, and
+//! again if the peer forgets that session. The receiver's node ID is authenticated but not sent.
 //!
-//! A receiver takes a datagram only if it is for its own present session, and each number of a session once, so nothing that was recorded before
-//! it started, or for another node, has any effect. A sender that does not know that session, or seals with a key that the receiver does not have, is told by
-//! a *notice*, a signed datagram without a body, and then sends again what it said last.
+//! A receiver accepts only datagrams addressed to its current session, and each sequence number
+//! once. Datagrams recorded before it started, or meant for another node, have no effect, and no
+//! clock is involved. If the sender has the wrong session or pair key, the receiver replies with a
+//! *notice* (a signed datagram with no body) and the sender retransmits its last message.
 
 mod cipher;
 #[cfg(test)]
@@ -47,27 +50,24 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
 };
 
-/// Seals for one node, one kind of datagram and one start of its process, and opens what others sent to that. Clones are the same seal.
+/// Encrypts and decrypts one kind of datagram for one session of a node. Clones share state.
 ///
-/// Without a key and members ([`Seal::update`]) nothing is sent or taken.
+/// Nothing is sent or accepted until [`Seal::update`] supplies keys and members.
 #[derive(Clone)]
 pub struct Seal {
     shared: Arc<Mutex<Inner>>,
 }
 
-/// What came of a datagram that was good.
+/// The result of opening a valid datagram.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Opened<'a> {
-    /// Something was said.
+    /// An authenticated message.
     Body {
-        /// By whom.
         header: Header,
-        /// What.
         body: &'a [u8],
     },
-    /// This datagram is to be sent back to where it came from.
+    /// A datagram to send back to the source address.
     Answer(Vec<u8>),
-    /// There is nothing to do.
     Nothing,
 }
 
@@ -88,8 +88,8 @@ struct Inner {
 }
 
 impl Seal {
-    /// `session` must be higher than at every earlier start of this node's process ([`super::io::files::next_session`]): then no nonce is ever
-    /// used twice, and others take this start for the present one.
+    /// `session` must be higher than at every earlier start of this process (see `next_session`).
+    /// That keeps nonces unique and makes peers treat this session as the current one.
     pub fn new(kind: Kind, cluster_id: &str, me: NodeId, session: u64, node_key: Arc<NodeKey>) -> Self {
         Self::with(SessionKey::generate(), kind, cluster_id, me, session, node_key)
     }
@@ -100,7 +100,7 @@ impl Seal {
             cluster_id: cluster_id.to_owned(),
             cluster_tag: cluster_tag(cluster_id),
             me,
-            // 0 says "not known" in a header.
+            // 0 means "unknown" in a header.
             session: session.max(1),
             session_key,
             sequence: 0,
@@ -114,17 +114,18 @@ impl Seal {
         Self { shared: Arc::new(Mutex::new(inner)) }
     }
 
-    /// Who may speak from now on, and with which keys. Whoever is not among `members` is not heard any more; what is known of the others stays.
+    /// Replaces the keys and the member list. Nodes missing from `members` are rejected from now
+    /// on; session state of the others is kept.
     pub fn update(&self, ring: &KeyRing, members: &BTreeMap<NodeId, (SocketAddr, PublicKey)>) {
         let mut inner = self.inner();
         inner.set_ring(ring);
         inner.set_members(members);
     }
 
-    /// `body` for the member at `to`, sealed.
+    /// Encrypts `body` for the member at `to`.
     ///
     /// # Errors
-    /// [`Unsent`]; counted.
+    /// [`Unsent`], which is also counted.
     pub fn seal(&self, to: SocketAddr, body: &[u8]) -> Result<Vec<u8>, Unsent> {
         let mut inner = self.inner();
         let sealed = inner.seal_for(to, body);
@@ -132,10 +133,10 @@ impl Seal {
         sealed
     }
 
-    /// Opens what came in from `from`, in place.
+    /// Decrypts a datagram from `from` in place.
     ///
     /// # Errors
-    /// Why it is thrown away; counted.
+    /// The reason for dropping it, which is also counted.
     pub fn open<'a>(&self, from: SocketAddr, bytes: &'a mut [u8], now: BootInstant) -> Result<Opened<'a>, Rejected> {
         let mut inner = self.inner();
         let opened = inner.open(from, bytes, now);
@@ -145,28 +146,29 @@ impl Seal {
         opened
     }
 
-    /// The latest start of a member that was heard here; 0 before it has spoken. `None`: it is no other member.
+    /// A member's latest known session: 0 before its first datagram, `None` if it is not a peer.
     pub fn session_of(&self, member: NodeId) -> Option<u64> {
         self.inner().peers.get(&member).map(Peer::session)
     }
 
-    /// How many datagrams [`Seal::open`] refused so far.
+    /// Counts of datagrams rejected by [`Seal::open`].
     pub fn rejections(&self) -> Rejections {
         self.inner().refusals.counts
     }
 
-    /// How many bodies [`Seal::seal`] refused so far.
+    /// Number of messages rejected by [`Seal::seal`].
     pub fn unsent(&self) -> u64 {
         self.inner().unsent
     }
 
-    /// How many datagrams were refused so far for this reason, if the log is to have a line about it now: one a minute and reason.
+    /// Returns the rejection count for this reason if it should be logged now, which is at most
+    /// once a minute per reason.
     pub fn line_due(&self, why: Rejected, now: BootInstant) -> Option<u64> {
         self.inner().refusals.line_due(why, now)
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.shared.lock().expect("no holder of this lock panics")
+        self.shared.lock().expect("the lock is not poisoned")
     }
 }
 
@@ -209,7 +211,7 @@ impl Inner {
         self.envelope(form, id, body).ok_or(Unsent::NoKey)
     }
 
-    /// `None` without a key to seal with.
+    /// Returns `None` if there is no primary key.
     fn envelope(&mut self, form: Form, to: NodeId, body: &[u8]) -> Option<Vec<u8>> {
         let key = self.ring.primary?;
         let secret = self.ring.keys.get(&key)?;
@@ -253,7 +255,7 @@ impl Inner {
         peer.may_be_new(&header)?;
         let latest = peer.is_latest(&header);
         match fields.form {
-            // A key that this session does not have, so there is nothing to try.
+            // This session lacks the pair key, so decryption is pointless.
             Form::Paired if (header.session, header.to_session) != (peer.session(), self.session) => {
                 self.notify(sender, latest, now)
             }
@@ -264,33 +266,37 @@ impl Inner {
             Form::Signed | Form::Notice => {
                 self.prove(&fields, bytes)?;
                 let is_notice = fields.form == Form::Notice;
-                // A notice of who does not know this session yet says so. One for an earlier session was recorded.
+                // Session 0 means that the sender does not know this session yet. A notice for an
+                // earlier session is a replay.
                 match header.to_session {
                     0 if is_notice => Ok(self.say_again(sender)),
                     to if to == self.session && is_notice => Ok(self.say_again(sender)),
                     to if to == self.session => Ok(body(&fields, bytes)),
-                    // Notices are not answered, so that two nodes never talk about their sessions for ever.
+                    // Never answer a notice with a notice, or two nodes could loop forever.
                     _ => self.notify(sender, latest && !is_notice, now),
                 }
             }
         }
     }
 
-    /// Tells a member which session this is. Of what was recorded, at most what is newer than all that was heard since is answered, and that so often.
-    /// The notice goes to the member's own address, and names its session only if that is proven.
+    /// Builds a notice that tells a member this node's session.
+    ///
+    /// Replays trigger a notice only if they are newer than everything received since, and notices
+    /// are rate limited. The notice goes to the member's registered address, and names the member's
+    /// session only if that is authenticated.
     fn notify(&mut self, member: NodeId, worth_it: bool, now: BootInstant) -> Result<Opened<'static>, Rejected> {
         let may_notify = worth_it && self.peers.get_mut(&member).is_some_and(|peer| peer.may_notify(now));
         let notice = may_notify.then(|| self.envelope(Form::Notice, member, &[]));
         notice.map(|notice| notice.map_or(Opened::Nothing, Opened::Answer)).ok_or(Rejected::NotForThisStart(member))
     }
 
-    /// What a member has not taken that has just sent a notice.
+    /// Retransmits the message that a member missed, after it has sent a notice.
     fn say_again(&mut self, member: NodeId) -> Opened<'static> {
         let missed = self.peers.get_mut(&member).and_then(|peer| peer.missed()).map(<[u8]>::to_vec);
         missed.and_then(|missed| self.envelope(Form::Signed, member, &missed)).map_or(Opened::Nothing, Opened::Answer)
     }
 
-    /// Decrypts a datagram of the two present sessions.
+    /// Decrypts a paired datagram between the two current sessions.
     fn open_paired(&mut self, fields: &Fields, bytes: &mut [u8]) -> Result<(), Rejected> {
         let Header { sender, sequence, .. } = fields.header;
         let own = End { node: self.me, session: self.session, public: self.session_key.public() };
@@ -302,7 +308,7 @@ impl Inner {
         Ok(())
     }
 
-    /// Decrypts a datagram that is signed by its sender, and takes note of the session.
+    /// Decrypts and verifies a signed datagram, and records the sender's session.
     fn prove(&mut self, fields: &Fields, bytes: &mut [u8]) -> Result<(), Rejected> {
         let Header { sender, session, sequence, to_session } = fields.header;
         let peer = self.peers.get_mut(&sender).ok_or(Rejected::Sender(sender))?;
@@ -314,13 +320,13 @@ impl Inner {
             let shared = self.session_key.agree(public).ok_or(Rejected::SessionKey(sender))?;
             peer.session = Some(Session::new(session, public, shared));
         }
-        let present = peer.session.as_mut().expect("it is proven by now");
+        let present = peer.session.as_mut().expect("the session was just verified");
         present.heard(sequence, to_session == self.session);
         Ok(())
     }
 }
 
-/// The ciphers between one's own session and another member's, under a key of the ring.
+/// The ciphers between the local session and a peer's session, under one ring key.
 fn pair<'a>(
     session: &'a mut Session,
     (key, secret): (KeyId, &Secret),
@@ -343,12 +349,13 @@ fn opened(cipher: &Cipher, to: NodeId, header: &Header, bytes: &mut [u8]) -> Res
     cipher.open(to, header, aad, sealed).map_err(|_| Rejected::Forged(header.sender))
 }
 
-/// What a signature is over: receiver, header, body and session key. Sessions alone do not tell receivers apart, for two may start in the same millisecond.
+/// The signed bytes: receiver, header, body and session key. The receiver is included because two
+/// nodes that start in the same millisecond have the same session number.
 fn signed(to: NodeId, said: &[u8]) -> Vec<u8> {
     [&to.0.to_be_bytes(), said].concat()
 }
 
-/// The session key in an opened datagram, if the signature after it is the node's.
+/// Returns the session key of a decrypted datagram if its signature verifies against `key`.
 fn signed_key(key: &PublicKey, to: NodeId, bytes: &[u8], length: usize) -> Option<[u8; PUBLIC_BYTES]> {
     let (said, rest) = bytes.split_at(HEADER_BYTES + length + PUBLIC_BYTES);
     let signature = Signature(rest[..SIGNATURE_BYTES].to_vec());

@@ -1,7 +1,8 @@
-//! What each compatibility level added to the encoded types, and serde adapters that honour it.
+//! The fields and variants that each compatibility level added, and serde adapters that honour
+//! them.
 //!
 //! bincode writes fields by position, so an older build cannot skip a field that it does not know.
-//! The adapters look each field and variant up in `ADDITIONS`:
+//! The adapters look up each field and variant in `ADDITIONS`:
 //!
 //! | | below its level | from its level on |
 //! |---|---|---|
@@ -43,7 +44,7 @@ const ADDITIONS: &[Addition] = &[
     added(3, &["CheckKind::Script"], "arg_files", "[service.check] args from files"),
 ];
 
-/// Older builds refuse to decode such a name, wherever it is.
+/// Older builds cannot decode a name with capital letters, wherever it occurs.
 const CAPITALS: Addition = added(3, &[], WITH_CAPITALS, "a name with capital letters");
 
 /// A field or variant that older builds do not know.
@@ -51,11 +52,11 @@ const CAPITALS: Addition = added(3, &[], WITH_CAPITALS, "a name with capital let
 pub struct Addition {
     /// The first level that has it.
     pub level: Level,
-    /// The types that have it, by their serde names.
+    /// Serde names of the types that contain it.
     types: &'static [&'static str],
     /// Its serde name.
     name: &'static str,
-    /// What users call it, mostly a key of the cluster file.
+    /// Its user-facing name, usually a key of the cluster file.
     pub key: &'static str,
 }
 
@@ -97,8 +98,9 @@ impl Schema {
         Self { level, additions: ADDITIONS, allows_capitals: level >= CAPITALS.level, refused: Cell::new(None) }
     }
 
-    /// Messages have the layout of level 1. Their names come from the replicated state, which has
-    /// capitals only once every node can decode them.
+    /// The schema for messages, which use the layout of level 1. Capitals are allowed because names
+    /// come from the replicated state, which contains capitals only once every node can decode
+    /// them.
     pub(super) fn of_messages() -> Self {
         Self { allows_capitals: true, ..Self::at(Level::FIRST) }
     }
@@ -112,7 +114,7 @@ impl Schema {
         self.additions.iter().find(|added| added.name == name && added.types.iter().any(|text| container.is(text))).copied()
     }
 
-    /// Checks that a field or variant may be used at this level, and says whether it is an addition.
+    /// Checks that a field or variant may be used at this level. Returns true if it is an addition.
     fn allow(&self, container: Container, name: &str) -> Result<bool, String> {
         match self.find(container, name) {
             Some(added) if added.level > self.level => Err(self.refuse(added)),
@@ -130,7 +132,7 @@ impl Schema {
         format!("{} needs level {}", added.key, added.level)
     }
 
-    /// Tells the layout test the fields or variants of a type that is being decoded.
+    /// Records the fields or variants of the type being decoded, for the layout test.
     fn note(&self, _container: Container, _names: &'static [&'static str]) {
         #[cfg(test)]
         tests::note(_container, _names);

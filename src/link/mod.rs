@@ -1,4 +1,4 @@
-//! Security of connections and datagrams: node keys, the CA, certificates, join tokens, TLS, sealed datagrams; the codec and the frames.
+//! Transport security: node keys, the CA, certificates, join tokens, TLS and encrypted datagrams.
 
 pub mod authority;
 pub mod certificate;

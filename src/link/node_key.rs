@@ -1,4 +1,5 @@
-//! A node's Ed25519 key (RFC 8032). Its certificate is for it; its datagrams, its gossip and its requests to join are signed with it.
+//! A node's Ed25519 key (RFC 8032), used for its certificate and to sign datagrams, gossip and join
+//! requests. With only a shared gossip key, any member could impersonate any other.
 
 use crate::model::PublicKey;
 use ring::{
@@ -9,25 +10,25 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use zeroize::Zeroizing;
 
-/// Length of a signature.
 pub const SIGNATURE_BYTES: usize = 64;
 
-/// The purpose of a signature. It is part of what is signed, so that a signature for one purpose is worth nothing for another.
+/// Domain separation: a signature for one purpose is invalid for all others.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Purpose {
     /// A datagram between agents.
     Datagram,
-    /// All that a node publishes in gossip.
+    /// The node state published in gossip.
     Word,
-    /// A request to join, by the node's own key.
+    /// A join request, signed with the node key.
     Join,
-    /// A request to join, by the token's key.
+    /// A join request, signed with the token's key.
     Token,
 }
 
 impl Purpose {
-    /// Stands before what is signed. None is the beginning of another. TLS signs with the same key, but only what begins with 64 spaces
-    /// (RFC 8446 §4.4.3), and certificate requests begin with a DER sequence (RFC 2986), so neither is ever one of these.
+    /// Prepended to the signed message. No prefix is a prefix of another. The same key also signs
+    /// TLS handshakes, which start with 64 spaces (RFC 8446 §4.4.3), and certificate requests,
+    /// which start with a DER sequence (RFC 2986); neither can collide with these.
     const fn prefix(self) -> &'static [u8] {
         match self {
             Purpose::Datagram => b"lvs-agent datagram 3\0",
@@ -42,45 +43,40 @@ impl Purpose {
     }
 }
 
-/// 64 bytes.
+/// An Ed25519 signature of 64 bytes.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Signature(pub Vec<u8>);
 
-/// A private key. Its PKCS#8 form is wiped when dropped; the form that *ring* computes with is beyond our reach.
+/// A private key. The PKCS#8 copy is zeroed on drop; *ring*'s internal copy cannot be.
 pub struct NodeKey {
     pkcs8: Zeroizing<Vec<u8>>,
     pair: Ed25519KeyPair,
 }
 
-/// The bytes are no Ed25519 key in PKCS#8.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("not an Ed25519 private key in PKCS#8 form")]
 pub struct BadKey;
 
 impl NodeKey {
-    /// A new one from the system's randomness.
     pub fn generate() -> Self {
-        let document = Ed25519KeyPair::generate_pkcs8(&SystemRandom::new()).expect("the kernel gives randomness");
-        Self::from_pkcs8(document.as_ref()).expect("a key that was just made is one")
+        let document = Ed25519KeyPair::generate_pkcs8(&SystemRandom::new()).expect("the system RNG works");
+        Self::from_pkcs8(document.as_ref()).expect("a fresh key is valid")
     }
 
-    /// Reads PKCS#8 v2 (RFC 5958), as [`NodeKey::pkcs8`] gives it.
+    /// Parses PKCS#8 v2 (RFC 5958), as returned by [`NodeKey::pkcs8`].
     pub fn from_pkcs8(der: &[u8]) -> Result<Self, BadKey> {
         let pair = Ed25519KeyPair::from_pkcs8(der).map_err(|_| BadKey)?;
         Ok(Self { pkcs8: Zeroizing::new(der.to_vec()), pair })
     }
 
-    /// For the disk.
     pub fn pkcs8(&self) -> &[u8] {
         &self.pkcs8
     }
 
-    /// The public key, with which others check signatures.
     pub fn public(&self) -> PublicKey {
         public_of(&self.pair)
     }
 
-    /// Signs `message` for one purpose.
     pub fn sign(&self, purpose: Purpose, message: &[u8]) -> Signature {
         sign_with(&self.pair, purpose, message)
     }
@@ -92,17 +88,16 @@ impl fmt::Debug for NodeKey {
     }
 }
 
-/// The public half of a key pair.
 pub(super) fn public_of(pair: &Ed25519KeyPair) -> PublicKey {
     PublicKey(pair.public_key().as_ref().try_into().expect("an Ed25519 public key is 32 bytes"))
 }
 
-/// Signs with a key that is no node's.
+/// Signs with any key pair, such as a token's.
 pub(super) fn sign_with(pair: &Ed25519KeyPair, purpose: Purpose, message: &[u8]) -> Signature {
     Signature(pair.sign(&purpose.of(message)).as_ref().to_vec())
 }
 
-/// Whether `signature` is by the holder of `key`, over `message`, for this purpose.
+/// Returns true if `signature` is valid for this key, purpose and message.
 pub fn verify(key: &PublicKey, purpose: Purpose, message: &[u8], signature: &Signature) -> bool {
     UnparsedPublicKey::new(&ED25519, key.0).verify(&purpose.of(message), &signature.0).is_ok()
 }
@@ -117,7 +112,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(32))]
         #[test]
-        fn a_signature_is_good_for_its_key_its_purpose_and_its_message_only(
+        fn signature_binds_key_purpose_and_message(
             message: Vec<u8>, other: Vec<u8>, purpose in 0..4_usize, wrong in 0..4_usize, bit in 0..SIGNATURE_BYTES * 8,
         ) {
             let key = NodeKey::generate();
@@ -132,7 +127,7 @@ mod tests {
         }
 
         #[test]
-        fn nothing_of_any_length_is_a_signature_or_a_key(bytes: Vec<u8>) {
+        fn random_bytes_are_neither_signature_nor_key(bytes: Vec<u8>) {
             let key = NodeKey::generate();
             prop_assert!(!verify(&key.public(), Purpose::Word, b"word", &Signature(bytes.clone())));
             prop_assert!(NodeKey::from_pkcs8(&bytes).is_err());
@@ -140,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_comes_back_from_its_disk_form() {
+    fn key_round_trips_through_pkcs8() {
         let key = NodeKey::generate();
         let again = NodeKey::from_pkcs8(key.pkcs8()).unwrap();
         assert_eq!(again.public(), key.public());
@@ -149,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn no_purpose_is_the_beginning_of_another() {
+    fn purpose_prefixes_are_prefix_free() {
         for (i, one) in ALL.iter().enumerate() {
             assert!(ALL.iter().enumerate().all(|(j, other)| i == j || !other.prefix().starts_with(one.prefix())));
         }

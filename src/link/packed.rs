@@ -1,33 +1,35 @@
-//! Values in the project's codec that may be long: these are compressed. For what members send each other and what lies on disk.
+//! Encoding with compression for large values, used for RPC messages and on disk.
 
 use super::codec::{self, CodecError};
 use crate::model::Level;
 use serde::{Serialize, de::DeserializeOwned};
 use std::io::{self, Read};
 
-/// Longest value before it is compressed: the state of a cluster with as many servers as there may be.
+/// Limit on the uncompressed size: enough for the state of a cluster with the maximum number of
+/// servers.
 pub const MAX_PLAIN_BYTES: usize = 192 << 20;
-/// Shorter ones are left as they are.
+/// Shorter values are not compressed.
 const WORTH_BYTES: usize = 4 << 10;
-/// zstd's fastest level but for the negative ones: names and addresses become a tenth, and the next levels take three times as long for little more.
+/// zstd's fastest non-negative level. It shrinks names and addresses to a tenth; higher levels take
+/// three times as long for little gain.
 const ZSTD_LEVEL: i32 = 1;
 
-/// The first byte says what follows: the value as it is.
+/// First byte: an uncompressed value follows.
 const PLAIN: u8 = 0;
-/// A frame of zstd.
+/// First byte: a zstd frame follows.
 const COMPRESSED: u8 = 1;
-/// A cluster level above 1 in two bytes, then one of the other two kinds.
+/// First byte: a two-byte cluster level above 1 follows, then one of the other two kinds.
 const LEVELLED: u8 = 2;
 
-/// The bytes of `value` at level 1, at most `limit` after they were compressed.
+/// Encodes `value` at level 1.
 ///
 /// # Errors
-/// [`CodecError::TooLong`], with the length that counts.
+/// [`CodecError::TooLong`] if the result exceeds `limit` after compression.
 pub fn pack<T: Serialize>(value: &T, limit: usize) -> Result<Vec<u8>, CodecError> {
     pack_at(value, Level::FIRST, limit)
 }
 
-/// The same at `level`. The bytes name their level, so [`unpack`] reads all of them.
+/// Like [`pack`], at `level`. The output records its level, so [`unpack`] needs no hint.
 ///
 /// # Errors
 /// As [`pack`], and [`CodecError::NeedsLevel`].
@@ -59,10 +61,10 @@ fn split_level(packed: &[u8]) -> (Level, &[u8]) {
     }
 }
 
-/// The value that [`pack`] made these bytes of, if they are at most `limit`.
+/// Decodes the output of [`pack`].
 ///
 /// # Errors
-/// No such value; one that would be longer than [`MAX_PLAIN_BYTES`].
+/// The input is invalid, exceeds `limit`, or expands beyond [`MAX_PLAIN_BYTES`].
 pub fn unpack<T: DeserializeOwned>(packed: &[u8], limit: usize) -> Result<T, CodecError> {
     if packed.len() > limit {
         return Err(CodecError::TooLong { bytes: packed.len(), limit });
@@ -75,7 +77,7 @@ pub fn unpack<T: DeserializeOwned>(packed: &[u8], limit: usize) -> Result<T, Cod
     }
 }
 
-/// Memory grows with what comes out, and no further than is allowed.
+/// Decompresses, allocating only as output appears and never beyond the limit.
 fn inflate(frame: &[u8]) -> Result<Vec<u8>, CodecError> {
     let mut plain = Vec::new();
     let reader = zstd::stream::read::Decoder::with_buffer(frame).map_err(CodecError::Compression)?;
@@ -90,7 +92,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_is_packed_is_unpacked_and_rubbish_is_never_a_panic(text in "[a-c]{0,9000}", bytes: Vec<u8>) {
+        fn values_round_trip_and_junk_never_panics(text in "[a-c]{0,9000}", bytes: Vec<u8>) {
             let packed = pack(&text, 1 << 20).unwrap();
             prop_assert_eq!(unpack::<String>(&packed, packed.len()).unwrap(), text);
             prop_assert!(pack(&"", 0).is_err());
@@ -109,7 +111,7 @@ mod tests {
     }
 
     #[test]
-    fn the_limit_is_for_what_is_sent_and_long_values_are_sent_short() {
+    fn limit_applies_to_compressed_size() {
         let long = "x".repeat(1 << 20);
         let packed = pack(&long, 1 << 10).unwrap();
         assert!(matches!(unpack::<String>(&packed, packed.len() - 1), Err(CodecError::TooLong { .. })));
@@ -117,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_short_frame_that_becomes_longer_than_any_value_is_refused() {
+    fn decompression_bomb_is_rejected() {
         let bomb = zstd::bulk::compress(&vec![0; MAX_PLAIN_BYTES + 10], ZSTD_LEVEL).unwrap();
         assert!(bomb.len() < 64 << 10);
         let packed = [&[COMPRESSED], &bomb[..]].concat();

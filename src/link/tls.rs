@@ -1,9 +1,11 @@
-//! The TLS 1.3 credentials of this process (rustls, ring): its certificate and its trusted CAs, replaced as a whole while connections go on.
+//! This process's TLS credentials (rustls, ring): its certificate and trusted CAs, replaceable
+//! without closing connections.
 //!
-//! - TLS 1.3 only, no resumption, no tickets, no early data: each connection is a whole handshake with what is presented and trusted then.
-//! - Both sides check the other's chain, its dates and its key usage (serverAuth, clientAuth), but no host name: who it is, the caller reads
-//!   in the certificate and holds against the cluster's records.
-//! - The dates of the CAs themselves do not count: a CA is trusted while it is in the list.
+//! - TLS 1.3 only, without resumption, tickets or early data, so each connection does a full
+//!   handshake with the current credentials.
+//! - Both sides verify the peer's chain, dates and key usage (serverAuth, clientAuth), but no host
+//!   name. The caller compares the certificate's subject with the member list.
+//! - The validity dates of CAs are ignored: a CA is trusted while it is in the list.
 
 mod error;
 mod verify;
@@ -31,34 +33,34 @@ use std::{
 use verify::{Anchors, Verifier};
 use zeroize::Zeroizing;
 
-/// Most certificates of a chain, and most trusted CAs.
+/// Limit on both the chain length and the number of trusted CAs.
 pub const MAX_CERTIFICATES: usize = 16;
 
 /// A certificate chain, leaf first, with its private key.
 pub struct Presented {
-    /// DER, leaf first. A node of a cluster with its own CA sends that CA's certificate last, for those who join with a token.
+    /// DER, leaf first. The built-in CA's certificate comes last, for nodes that join with a token.
     pub chain: Vec<Vec<u8>>,
-    /// PKCS#8; of certificates made elsewhere also PKCS#1 (RSA) or SEC1 (ECDSA).
+    /// PKCS#8. External certificates may also use PKCS#1 (RSA) or SEC1 (ECDSA).
     pub key: Zeroizing<Vec<u8>>,
 }
 
 /// The certificates to trust.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Trust {
-    /// Certificates that one of these CAs (DER) has signed; none, if the list is empty.
+    /// Certificates signed by one of these CAs (DER). An empty list trusts nothing.
     Authorities(Vec<Vec<u8>>),
-    /// A server whose chain ends in the CA whose fingerprint begins so: a node that joins with a token. Such a holder asks no client for a
-    /// certificate.
+    /// A server whose chain ends in the CA with this fingerprint prefix. Used while joining with a
+    /// token. No client certificates are requested.
     Pinned([u8; 16]),
 }
 
-/// Clones share what is in it.
+/// A replaceable certificate and trust list. Clones share state.
 #[derive(Clone)]
 pub struct Credentials {
     present: Arc<RwLock<Arc<Material>>>,
 }
 
-/// The configuration of a handshake.
+/// One immutable version of the credentials.
 struct Material {
     provider: Arc<CryptoProvider>,
     identity: FixedCertificate,
@@ -66,10 +68,11 @@ struct Material {
 }
 
 impl Credentials {
-    /// `presented` is `None` for a client that has no certificate (yet).
+    /// `presented` is `None` for a client without a certificate.
     ///
     /// # Errors
-    /// A chain whose first certificate is not of our form or not for this key; a key that *ring* cannot sign with; a CA that is none.
+    /// The leaf has an invalid subject or does not match the key, *ring* cannot sign with the key,
+    /// or a trusted certificate is not a CA.
     pub fn new(presented: Option<Presented>, trust: Trust) -> Result<Self, TlsError> {
         Ok(Self { present: Arc::new(RwLock::new(Arc::new(Material::new(presented, trust)?))) })
     }
@@ -77,29 +80,30 @@ impl Credentials {
     /// Takes effect with the next handshake.
     ///
     /// # Errors
-    /// As [`Credentials::new`]; what was there stays.
+    /// As [`Credentials::new`]. The old credentials stay in use.
     pub fn replace(&self, presented: Option<Presented>, trust: Trust) -> Result<(), TlsError> {
         let material = Arc::new(Material::new(presented, trust)?);
         *self.present.write().unwrap_or_else(PoisonError::into_inner) = material;
         Ok(())
     }
 
-    /// For accepting. Clients without a certificate are let through: who may ask what without one is the server's decision.
+    /// The server configuration. It admits clients without a certificate; the RPC server decides
+    /// what they may request.
     pub fn server(&self) -> Arc<ServerConfig> {
         self.server_noting(&Arc::default())
     }
 
-    /// For connecting.
+    /// The client configuration.
     pub fn client(&self) -> Arc<ClientConfig> {
         self.client_noting(&Arc::default())
     }
 
-    /// [`Credentials::server`] for one handshake, which leaves in `seen` what the client has shown.
+    /// Like [`Credentials::server`], for one handshake. Records the client's leaf certificate.
     pub(super) fn server_noting(&self, seen: &Arc<PeerLeaf>) -> Arc<ServerConfig> {
         let material = self.material();
         let mut config = ServerConfig::builder_with_provider(material.provider.clone())
             .with_protocol_versions(&[&TLS13])
-            .expect("ring speaks TLS 1.3")
+            .expect("ring supports TLS 1.3")
             .with_client_cert_verifier(material.verifier(seen))
             .with_cert_resolver(Arc::new(material.identity.clone()));
         config.session_storage = Arc::new(NoServerSessionStorage {});
@@ -107,17 +111,17 @@ impl Credentials {
         Arc::new(config)
     }
 
-    /// [`Credentials::client`] for one handshake, which leaves in `seen` what the server has shown.
+    /// Like [`Credentials::client`], for one handshake. Records the server's leaf certificate.
     pub(super) fn client_noting(&self, seen: &Arc<PeerLeaf>) -> Arc<ClientConfig> {
         let material = self.material();
         let mut config = ClientConfig::builder_with_provider(material.provider.clone())
             .with_protocol_versions(&[&TLS13])
-            .expect("ring speaks TLS 1.3")
+            .expect("ring supports TLS 1.3")
             .dangerous()
             .with_custom_certificate_verifier(material.verifier(seen))
             .with_client_cert_resolver(Arc::new(material.identity.clone()));
         config.resumption = Resumption::disabled();
-        // The name would go over the network in the clear, and means nothing here.
+        // SNI is sent in cleartext and is of no use here.
         config.enable_sni = false;
         Arc::new(config)
     }
@@ -174,9 +178,9 @@ impl ResolvesClientCert for FixedCertificate {
     }
 }
 
-/// A chain and its key, if they can be presented.
+/// Validates a chain and its key.
 pub(super) fn certified(chain: &[Vec<u8>], key: &[u8]) -> Result<CertifiedKey, TlsError> {
-    let leaf = chain.first().ok_or_else(|| TlsError("there is no certificate".to_owned()))?;
+    let leaf = chain.first().ok_or_else(|| TlsError("the chain is empty".to_owned()))?;
     let certificate = Certificate::parse(leaf).map_err(|error| TlsError(error.to_string()))?;
     within_limit(chain)?;
     for (at, der) in chain.iter().enumerate() {
@@ -189,46 +193,47 @@ pub(super) fn certified(chain: &[Vec<u8>], key: &[u8]) -> Result<CertifiedKey, T
         let public = certified
             .key
             .public_key()
-            .map_or_else(String::new, |public| format!(" (SHA-256 of its public half: {})", fingerprint(&public)));
+            .map_or_else(String::new, |public| format!(" (public key SHA-256: {})", fingerprint(&public)));
         return Err(TlsError(format!(
-            "the certificate (fingerprint {}) and the private key{public} do not belong together",
+            "the certificate (fingerprint {}) and the private key{public} do not match",
             certificate.fingerprint
         )));
     }
     Ok(certified)
 }
 
-/// A private key in any of the three forms, without a copy that is not wiped.
+/// Parses a private key in any of the three formats, without leaving a copy in memory.
 fn signing_key(der: &[u8]) -> Result<Arc<dyn rustls::sign::SigningKey>, TlsError> {
     const KINDS: &str = "use an Ed25519, ECDSA P-256 or P-384, or RSA key of 2048 to 4096 bits, not encrypted";
     let key = PrivateKeyDer::try_from(der).map_err(|_| TlsError(format!("the private key cannot be read: {KINDS}")))?;
     rustls::crypto::ring::sign::any_supported_type(&key)
-        .map_err(|_| TlsError(format!("the private key is of no kind that can be used: {KINDS}")))
+        .map_err(|_| TlsError(format!("the private key has an unsupported type: {KINDS}")))
 }
 
-/// Whether one of these CAs has signed a chain (leaf first) as a node's, and it is valid at this time.
+/// Verifies that a chain (leaf first) is a node's, is signed by one of `authorities`, and is valid
+/// at `unix_s`.
 ///
 /// # Errors
-/// Why not, in words that go after the chain's name.
+/// The reason, worded to follow the name of the chain.
 pub fn verify(chain: &[Vec<u8>], authorities: &[Vec<u8>], unix_s: u64) -> Result<(), TlsError> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let algorithms = provider.signature_verification_algorithms;
     let anchors = Anchors::roots(roots(authorities)?, &provider)?;
     within_limit(chain)?;
     let ders: Vec<CertificateDer<'_>> = chain.iter().map(|der| CertificateDer::from(der.as_slice())).collect();
-    let (leaf, others) = ders.split_first().ok_or_else(|| TlsError("there is no certificate".to_owned()))?;
+    let (leaf, others) = ders.split_first().ok_or_else(|| TlsError("the chain is empty".to_owned()))?;
     Verifier { anchors, algorithms, seen: Arc::default() }.both_sides(leaf, others, unix_s)
 }
 
-/// CAs, if all of them are some.
+/// Builds a root store, checking that each certificate is a CA.
 pub(super) fn roots(authorities: &[Vec<u8>]) -> Result<RootCertStore, TlsError> {
     within_limit(authorities)?;
     let mut roots = RootCertStore::empty();
     for der in authorities {
-        let bad = |why: &dyn fmt::Display| TlsError(format!("ca certificate {} cannot be used: {why}", fingerprint(der)));
+        let bad = |why: &dyn fmt::Display| TlsError(format!("trusted certificate {} cannot be used: {why}", fingerprint(der)));
         let x509 = certificate::read(der).map_err(|error| bad(&error))?;
         if !certificate::is_authority(&x509) {
-            return Err(bad(&"it may not sign others (no basicConstraints CA:TRUE)"));
+            return Err(bad(&"not a CA certificate (no basicConstraints CA:TRUE)"));
         }
         roots.add(CertificateDer::from(der.clone())).map_err(|error| bad(&error))?;
     }
@@ -238,6 +243,6 @@ pub(super) fn roots(authorities: &[Vec<u8>]) -> Result<RootCertStore, TlsError> 
 fn within_limit(certificates: &[Vec<u8>]) -> Result<(), TlsError> {
     match certificates.len() {
         ..=MAX_CERTIFICATES => Ok(()),
-        count => Err(TlsError(format!("{count} certificates are more than {MAX_CERTIFICATES}"))),
+        count => Err(TlsError(format!("{count} certificates exceed the limit of {MAX_CERTIFICATES}"))),
     }
 }

@@ -1,8 +1,9 @@
-//! Join tokens: a token proves the cluster to a joining node, and the joining node to the cluster.
+//! Join tokens, which authenticate the cluster and the joining node to each other.
 //!
-//! A token is 16 random bytes, from which an Ed25519 key follows, the first 16 bytes of the fingerprint of the cluster's CA, and a checksum,
-//! as `lvs1_` and base32. The cluster keeps the public key only, so no member can use a token that it has seen the use of, and a captured use is worth
-//! nothing for another node.
+//! A token is `lvs1_` followed by the base32 of a 16-byte random seed, the first 16 bytes of the
+//! CA's fingerprint, and a checksum. The seed yields an Ed25519 key, of which the cluster stores
+//! only the public half. A member that relays a join request therefore cannot steal the token, and
+//! a captured request is useless to another node.
 
 use super::node_key::{Purpose, Signature, public_of, sign_with};
 use crate::model::{Fingerprint, PublicKey, TokenId};
@@ -15,45 +16,44 @@ use ring::{
 use std::{fmt, str::FromStr};
 use zeroize::Zeroizing;
 
-/// Bytes of the CA's fingerprint in a token.
+/// Length of the CA fingerprint prefix in a token.
 pub const PIN_BYTES: usize = 16;
 
 const PREFIX: &str = "lvs1_";
 const SEED_BYTES: usize = 16;
 const CHECK_BYTES: usize = 4;
 const WHOLE_BYTES: usize = SEED_BYTES + PIN_BYTES + CHECK_BYTES;
-/// 8 bits a byte, 5 bits a letter.
+/// Base32 encodes 5 bits per character.
 const LETTERS: usize = (WHOLE_BYTES * 8).div_ceil(5);
-/// Stands before the seed, so that the key is for nothing else.
+/// Domain separator for deriving the key from the seed.
 const KEY_OF: &[u8] = b"lvs-agent join token key 1\0";
 
-/// A join token, wiped when dropped. [`JoinToken::text`] is the secret itself; Debug shows the id only.
+/// A join token, zeroed on drop. [`JoinToken::text`] is the secret; `Debug` shows only the ID.
 #[derive(Clone)]
 pub struct JoinToken {
     seed: Zeroizing<[u8; SEED_BYTES]>,
     pin: [u8; PIN_BYTES],
 }
 
-/// Why a text is no token.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BadToken {
-    /// It does not begin like one.
-    #[error("this is not a join token: one begins with `lvs1_`; make one with `lvs-agent token create` on a director")]
+    /// The prefix is missing.
+    #[error("this is not a join token: tokens begin with `lvs1_`; create one with `lvs-agent token create` on a director")]
     NotOne,
-    /// Letters are missing or wrong.
-    #[error("the join token is damaged: copy it again, whole")]
+    /// The length or checksum is wrong.
+    #[error("the join token is damaged: copy the whole token again")]
     Damaged,
 }
 
 impl JoinToken {
-    /// A new one for the cluster whose CA has this fingerprint.
+    /// Generates a token for the cluster whose CA has this fingerprint.
     pub fn make(authority: Fingerprint) -> Self {
         let mut seed = Zeroizing::new([0; SEED_BYTES]);
-        SystemRandom::new().fill(&mut *seed).expect("the kernel gives randomness");
+        SystemRandom::new().fill(&mut *seed).expect("the system RNG works");
         Self { seed, pin: pin_of(&authority) }
     }
 
-    /// What a person copies. It is the secret: show it once, to the one who asked for it.
+    /// The token as text. This is the secret: show it once, and only to the requester.
     pub fn text(&self) -> Zeroizing<String> {
         let mut bytes = Zeroizing::new([0; WHOLE_BYTES]);
         bytes[..SEED_BYTES].copy_from_slice(&*self.seed);
@@ -67,33 +67,32 @@ impl JoinToken {
         text
     }
 
-    /// Its id.
     pub fn id(&self) -> TokenId {
         let digest = digest(&SHA256, &self.public().0);
         TokenId(digest.as_ref()[..8].try_into().expect("SHA-256 is 32 bytes"))
     }
 
-    /// The public key, which the cluster keeps.
+    /// The public key, which the cluster stores.
     pub fn public(&self) -> PublicKey {
         public_of(&self.pair())
     }
 
-    /// Whether it was made for the cluster with this CA.
+    /// True if the token pins this CA.
     pub fn is_for(&self, authority: &Fingerprint) -> bool {
         self.pin == pin_of(authority)
     }
 
-    /// How the fingerprint of that CA begins ([`super::tls::Trust::Pinned`]).
+    /// The prefix of the CA's fingerprint, for `Trust::Pinned`.
     pub fn pin(&self) -> [u8; PIN_BYTES] {
         self.pin
     }
 
-    /// Signs a request to join ([`Purpose::Token`]).
+    /// Signs a join request.
     pub fn sign(&self, message: &[u8]) -> Signature {
         sign_with(&self.pair(), Purpose::Token, message)
     }
 
-    /// The key that follows from the seed.
+    /// Derives the key pair from the seed.
     fn pair(&self) -> Ed25519KeyPair {
         let mut text = Zeroizing::new([0; KEY_OF.len() + SEED_BYTES]);
         text[..KEY_OF.len()].copy_from_slice(KEY_OF);
@@ -144,8 +143,8 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn the_form_of_a_token_is_fixed() {
-        // Seed 0, 1, …; pin 0xaa. The checksum is `sha256sum`'s, the letters are `base32`'s.
+    fn token_format_is_stable() {
+        // Seed 0, 1, …; pin 0xaa. The expected text was computed with `sha256sum` and `base32`.
         let token = JoinToken { seed: Zeroizing::new(std::array::from_fn(|at| at as u8)), pin: [0xaa; 16] };
         assert_eq!(*token.text(), FIXED);
         assert_eq!(FIXED.parse::<JoinToken>().unwrap().public(), token.public());
@@ -155,7 +154,7 @@ mod tests {
     const FIXED: &str = "lvs1_aaaqeayeaudaocajbifqydiob6vkvkvkvkvkvkvkvkvkvkvkvkvdnxytn4";
 
     #[test]
-    fn a_token_is_for_the_cluster_it_was_made_for_and_signs_with_the_key_that_the_cluster_keeps() {
+    fn token_pins_ca_and_signs_with_stored_key() {
         let token = JoinToken::make(Fingerprint([7; 32]));
         assert!(token.is_for(&Fingerprint([7; 32])));
         assert!(!token.is_for(&Fingerprint([8; 32])));
@@ -166,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_person_may_get_wrong_is_told_apart() {
+    fn copy_errors_are_distinguished() {
         let text = JoinToken::make(Fingerprint([7; 32])).text();
         assert_eq!("".parse::<JoinToken>().unwrap_err(), BadToken::NotOne);
         assert_eq!("s3cret".parse::<JoinToken>().unwrap_err(), BadToken::NotOne);
@@ -177,7 +176,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn one_wrong_letter_is_noticed(at in 0..LETTERS, letter in "[a-z2-7]") {
+        fn one_wrong_character_is_detected(at in 0..LETTERS, letter in "[a-z2-7]") {
             let text = JoinToken::make(Fingerprint([7; 32])).text();
             let mut wrong = text.clone();
             wrong.replace_range(PREFIX.len() + at..=PREFIX.len() + at, &letter);
@@ -185,7 +184,7 @@ mod tests {
         }
 
         #[test]
-        fn no_text_is_a_panic(text: String, letters in "\\PC{58}") {
+        fn parsing_never_panics(text: String, letters in "\\PC{58}") {
             let _ = text.parse::<JoinToken>();
             let _ = format!("{PREFIX}{text}").parse::<JoinToken>();
             let _ = format!("{PREFIX}{letters}").parse::<JoinToken>();

@@ -1,92 +1,80 @@
-//! The first frames of a connection between two nodes: the sender's identity, the receiver that it expects, and the answer.
+//! The hello exchange that starts every connection between nodes.
 
 use crate::model::{Level, NodeId, NodeName};
 use serde::{Deserialize, Serialize};
 
-/// The version of the protocol between nodes over TCP at level 1. It rises with the cluster's level,
-/// so that a build that is too old for the cluster gets no connection.
+/// The RPC protocol version at level 1. It rises with the cluster's level, so a build that is too
+/// old for the cluster cannot connect.
 pub const PROTOCOL_VERSION: u16 = 19;
-/// Longest hello and answer to it: a few numbers and a cluster id.
+/// Size limit of a hello and its response.
 pub const MAX_HELLO_BYTES: usize = 1 << 10;
 
 /// First frame of every connection.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Hello {
-    /// [`PROTOCOL_VERSION`] at the sender's level; stands first in every version.
+    /// [`PROTOCOL_VERSION`] at the sender's level. The first field in every version.
     pub version: u16,
-    /// The sender's cluster; `None`: the sender is no member now and may only ask to join, or for its certificate.
+    /// `None` for a non-member, which may only request to join or request a certificate.
     pub cluster_id: Option<String>,
-    /// The sender, where it has a number.
     pub from: Option<NodeId>,
-    /// The receiver that is meant, where that matters: after a disk was replaced, another number answers at the same address.
+    /// The intended receiver, if it matters: after a disk replacement, the same address has another
+    /// node ID.
     pub to: Option<NodeId>,
 }
 
-/// Answer to [`Hello`].
+/// The response to [`Hello`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Welcome {
-    /// The connection is accepted.
     Welcome,
-    /// The connection is refused.
     No(HelloRefusal),
 }
 
-/// Why a connection was refused.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
 pub enum HelloRefusal {
-    /// Another version of the protocol.
-    #[error("it has protocol version {theirs}, this node {} to {}: upgrade lvs-agent on the older one", PROTOCOL_VERSION, Level::MAX.format(PROTOCOL_VERSION))]
+    #[error("it uses protocol version {theirs}, but this node supports {} to {}: upgrade lvs-agent on the older node", PROTOCOL_VERSION, Level::MAX.format(PROTOCOL_VERSION))]
     WrongVersion {
-        /// The other side's version.
         theirs: u16,
     },
-    /// The other side belongs to another cluster.
-    #[error("it belongs to cluster {theirs}, another one")]
+    #[error("it belongs to another cluster, {theirs}")]
     WrongCluster {
-        /// The other side's.
         theirs: String,
     },
-    /// Another node answers at this address.
-    #[error("node {theirs} answers there")]
+    /// The address belongs to another node.
+    #[error("that address belongs to node {theirs}")]
     SomebodyElse {
-        /// Who.
         theirs: NodeId,
     },
-    /// The sender was a member.
+    /// The sender is a former member.
     #[error("{id} was removed from the cluster: run `lvs-agent leave` on it{}", way_back(barred.as_ref()))]
     Removed {
-        /// The number it had.
         id: NodeId,
-        /// Its name, where that is kept out until it is allowed back.
+        /// Its name, if that is barred.
         barred: Option<NodeName>,
     },
-    /// The sender's certificate is not that of the member it says it is.
-    #[error("it says that it is {says}, but its certificate is {certificate}")]
+    /// The claimed node ID does not match the certificate.
+    #[error("it claims to be {says}, but its certificate is {certificate}")]
     NotYou {
-        /// Who it says it is.
         says: NodeId,
-        /// What its certificate says.
+        /// Describes the certificate.
         certificate: String,
     },
-    /// The sender has shown no certificate.
-    #[error("only members may ask that, and it has shown no certificate")]
+    #[error("this request requires a member's certificate, and none was presented")]
     NoCertificate,
-    /// The sender's certificate has ended since it connected, or the connection has reached its maximum age.
-    #[error("the connection is too old: connect again")]
+    /// The sender's certificate has expired since it connected, or the connection has reached its
+    /// maximum age.
+    #[error("the connection is too old: reconnect")]
     Stale,
-    /// With an external CA, whose certificates have no number: the certificate is of no member that the other side knows.
+    /// The certificate is from an external CA, so it has no node ID, and the receiver does not know
+    /// its name.
     #[error(
-        "no member called {name} is known there yet; if that stays so, restart the agent of the leader (`lvs-agent status` names it) until one leads that \
-         is known there"
+        "the peer does not know a member called {name} yet; if this persists, restart the leader's agent (see `lvs-agent status`) until a node that the peer knows becomes leader"
     )]
     Unknown {
-        /// Whose certificate it is.
         name: NodeName,
     },
-    /// As `Unknown`, and the name is barred as far as the other side knows.
-    #[error("{name} was removed from the cluster: run `lvs-agent node allow {name}` on a director if it shall come back")]
+    /// Like `Unknown`, but the receiver has the name on its barred list.
+    #[error("{name} was removed from the cluster: to readmit it, run `lvs-agent node allow {name}` on a director")]
     Barred {
-        /// Whose certificate it is.
         name: NodeName,
     },
 }
@@ -94,5 +82,5 @@ pub enum HelloRefusal {
 fn way_back(barred: Option<&NodeName>) -> String {
     let allow = barred.map(|name| format!("run `lvs-agent node allow {name}` on a director and `lvs-agent join SEED` here"));
     let words = allow.unwrap_or_else(|| "run `lvs-agent join SEED --token T` here".to_owned());
-    format!("; if it shall be a member again, then {words}")
+    format!("; to rejoin, then {words}")
 }

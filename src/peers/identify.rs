@@ -1,4 +1,4 @@
-//! Finds out what the other side of a connection is to this node: a member, a bootstrap peer, or one that joined later. Pure.
+//! Classifies a peer by its certificate: a member, a bootstrap peer, or a node that joined later.
 
 use super::hello::HelloRefusal;
 use crate::{
@@ -9,54 +9,50 @@ use crate::{
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, SocketAddr};
 
-/// A bootstrap peer: a member as it was when this node joined. This node trusts it before it has the replicated state.
+/// A member at the time this node joined, trusted until the replicated state arrives.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct BootstrapPeer {
-    /// Its number.
     pub id: NodeId,
-    /// Its name.
     pub name: NodeName,
     /// Its address at that time.
     pub addr: SocketAddr,
 }
 
-/// The members of the cluster, as far as this node knows.
+/// This node's current knowledge of the members.
 #[derive(Clone, Copy, Debug)]
 pub struct KnownMembers<'a> {
-    /// The cluster.
     pub cluster_id: &'a str,
-    /// The replicated state; its `cluster_id` is empty before there is any.
+    /// The replicated state. Its `cluster_id` is empty until it has arrived.
     pub state: &'a ClusterState,
-    /// The members that count until there is a state.
+    /// Used until the state has arrived.
     pub bootstrap_peers: &'a [BootstrapPeer],
 }
 
-/// What the other side of a connection is to this node.
+/// A peer's relation to this node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum PeerStatus {
-    /// A member.
     Member {
-        /// Its record in the state.
         record: NodeRecord,
-        /// Its certificate and its record both say that it is a director.
+        /// Both its certificate and its record have the director role.
         director: bool,
     },
-    /// One that was a member when this node joined; there is no state yet.
+    /// A member at the time this node joined. There is no state yet.
     Bootstrap,
-    /// A node with a number that this node does not know yet: it joined while this node was away, or a moment ago. The leader may be such a node,
-    /// and this node learns of it only from the leader. The certificate has the number. With an external CA it has none, so there the name must be a
-    /// member's: otherwise a holder of any certificate could choose a number.
+    /// Its node ID is newer than this node's state: it joined just now, or while this node was
+    /// down. It may be the leader, and only the leader can update this node, so it must be
+    /// accepted. The certificate proves the ID. External certificates have no ID, so the name must
+    /// then be a known member's; otherwise any certificate could pick an ID.
     Later,
 }
 
 impl KnownMembers<'_> {
-    /// The status of a node that shows `certificate` and says that it has the number `says`. TLS has verified the certificate.
+    /// Classifies a peer from its TLS-verified certificate and its claimed node ID.
     ///
     /// # Errors
-    /// The reason for which its messages are refused.
+    /// The reason for rejecting the peer.
     pub fn status(&self, certificate: &Certificate, says: NodeId) -> Result<PeerStatus, HelloRefusal> {
         let Subject::Node { name, id, roles } = &certificate.subject else {
-            return Err(HelloRefusal::NotYou { says, certificate: "no node's".to_owned() });
+            return Err(HelloRefusal::NotYou { says, certificate: "not a node certificate".to_owned() });
         };
         let not_you = |certificate: String| HelloRefusal::NotYou { says, certificate };
         if certificate.cluster_id.as_deref().is_some_and(|theirs| theirs != self.cluster_id) {
@@ -65,7 +61,7 @@ impl KnownMembers<'_> {
         match id {
             Some(id) if *id != says => return Err(not_you(id.to_string())),
             None if self.state.security.authorities.issuing.is_some() => {
-                return Err(not_you(format!("that of a {name} without a number")));
+                return Err(not_you(format!("for {name} but has no node ID")));
             }
             _ => {}
         }
@@ -74,7 +70,7 @@ impl KnownMembers<'_> {
         }
         match self.state.nodes.get(name).filter(|record| record.id == says) {
             Some(record) if id.is_some() && certificate.key != Some(record.key) => {
-                Err(not_you(format!("for another key than {name}'s")))
+                Err(not_you(format!("for a key that is not {name}'s")))
             }
             Some(record) => {
                 let director = record.roles.has(Role::Director) && roles.has(Role::Director);
@@ -88,8 +84,9 @@ impl KnownMembers<'_> {
         }
     }
 
-    /// `vouched`: the CA confirms this number, or this node knows the name. A refused node is not told that it was removed: this node knows nothing
-    /// of numbers above those in its state.
+    /// Handles an ID above all known ones. `vouched` means that the CA confirms the ID or that the
+    /// name is known. The peer is never told that it was removed, because this node cannot know
+    /// that.
     fn later(&self, vouched: bool, name: &NodeName) -> Result<PeerStatus, HelloRefusal> {
         match (vouched, self.state.security.barred.has(name)) {
             (true, _) => Ok(PeerStatus::Later),
@@ -109,14 +106,13 @@ impl KnownMembers<'_> {
         Err(HelloRefusal::Removed { id: says, barred: None })
     }
 
-    /// The name of the member with this number.
     pub fn name_of(&self, id: NodeId) -> Option<NodeName> {
         let met = || self.bootstrap_peers.iter().find(|met| met.id == id).map(|met| met.name.clone());
         self.state.node_by_id(id).map(|record| record.name.clone()).or_else(met)
     }
 }
 
-/// Checks that the address is a plausible unicast address; reachability is not checked.
+/// True for a plausible unicast address. Reachability is not checked.
 pub fn is_plausible(addr: SocketAddr) -> bool {
     let ip = addr.ip().to_canonical();
     let is_broadcast = matches!(ip, IpAddr::V4(ip) if ip.is_broadcast());

@@ -1,10 +1,5 @@
-//! Connections between nodes: TLS, the status of the other side, limits, questions and answers as bytes. Other rooms define the questions.
-//!
-//! # Layout
-//! `hello` are the first frames of a connection, `question` the frames after it. `identify` says what the other side is to this node,
-//! `removal_report` whether it is believed that this node was removed. In `io`, `stream` makes and accepts TLS connections, `pool` keeps those that
-//! this node made, `server` serves those that others made, `limits` bounds their number, `directory` knows the members, `parcels` carries long
-//! gossip. `visits` hands a member's question to the task that looks at this machine.
+//! RPC between nodes over TLS: peer identification, connection pooling, limits and framing. Other
+//! modules define the request types.
 
 pub mod hello;
 mod identify;

@@ -1,5 +1,5 @@
-//! What nodes ask each other over TCP, as a connection sees it: a topic, the bytes of a question, and an answer of limited length. What the bytes
-//! mean is known to the room that asks and answers.
+//! RPC framing: a method, an encoded request and a size-limited response. Callers and handlers
+//! define the payloads.
 
 use super::hello::HelloRefusal;
 use crate::link::codec::{self, CodecError};
@@ -7,63 +7,63 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::time::Duration;
 use zeroize::Zeroizing;
 
-/// Longest question of a node that is no member yet: a signed request to join, or one for a certificate.
+/// Request limit for non-members: enough for a join or certificate request.
 pub const MAX_STRANGERS_QUESTION_BYTES: usize = 4 << 10;
-/// Longest question of a member: a snapshot of the cluster's state.
+/// Request limit for members: enough for a snapshot of the cluster state.
 pub const MAX_QUESTION_BYTES: usize = (32 << 20) + (128 << 10);
-/// Longest frame after the hello, either way.
+/// Limit for any frame after the hello, in either direction.
 pub const MAX_FRAME_BYTES: usize = MAX_QUESTION_BYTES + (1 << 10);
-/// Longest answer to a request to join: a thousand members and some CAs.
+/// Response limit for a join: a thousand members and a few CAs.
 const MAX_JOINED_BYTES: usize = 1 << 20;
-/// Longest answer about a machine: an IPVS table of some hundred thousand entries.
+/// Response limit for machine state: an IPVS table with a few hundred thousand entries.
 const MAX_MACHINE_BYTES: usize = 32 << 20;
-/// Longest answer to any other question: a result, a certificate chain, a reason.
+/// Response limit for all other methods.
 const MAX_ANSWER_BYTES: usize = 64 << 10;
 
-/// How much longer than a short message one of so many bytes may take: 4 MB in a second, which is a third of what a line of 100 Mbit/s carries.
+/// Extra time allowed for a message of this size. Assumes 4 MB/s, a third of a 100 Mbit/s link.
 pub const fn travel_time(bytes: usize) -> Duration {
     Duration::from_micros(bytes as u64 / 4)
 }
 
-/// What a question is about.
+/// The RPC methods.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Topic {
-    /// A message of the Raft protocol.
+    /// A Raft protocol message.
     Raft,
-    /// To the leader: commit this change.
+    /// Asks the leader to commit a change.
     Propose,
-    /// To any member, from a node that hears no leader: which nodes vote?
+    /// Asks any member for the voters, when no leader is reachable.
     Voters,
-    /// To any member: the request to join. It is passed on to the leader unchanged.
+    /// A join request to any member, which forwards it unchanged to the leader.
     Join,
-    /// To a director: sign this request for a certificate.
+    /// Asks a director to sign a certificate request.
     Certify,
-    /// From a director to another: the private key of a CA.
+    /// Fetches a CA's private key, between directors.
     AuthorityKey,
-    /// From a member to another: gossip that is too long for datagrams, see `link::parcel`.
+    /// Gossip that is too long for datagrams.
     Parcel,
-    /// From a member to another: how is your machine? What that is, is known to the room `verify`.
+    /// Fetches a member's machine state, for `verify` and IPVS listings.
     Machine,
-    /// From a director to the holder of a VIP group: hand it over to another director.
+    /// Asks the holder of a VIP group to hand it to another director.
     SwitchOver,
-    /// From a director to any member: have IPVS count from 0 again.
+    /// Asks a member to reset its IPVS counters.
     ZeroCounters,
-    /// From a member to another: how far is your replica, and what is in it? Version 0.1.0 closes
-    /// the connection at this topic and the following ones.
+    /// Fetches the position or content of a member's replica. Version 0.1.0 closes the connection
+    /// on this and the following methods.
     State,
-    /// Between members without a leader: where the sender and the voters listen now.
+    /// Exchanges the current addresses of the sender and the voters, when there is no leader.
     Locate,
-    /// Between directors: the connections of VIP groups that move.
+    /// Transfers the connections of a moving VIP group between directors.
     Handover,
 }
 
 impl Topic {
-    /// A node that is no member may ask this.
+    /// True if non-members may call this method.
     pub fn is_for_strangers(self) -> bool {
         matches!(self, Topic::Join | Topic::Certify)
     }
 
-    /// Longest answer, in bytes.
+    /// The response size limit in bytes.
     pub fn answer_limit(self) -> usize {
         match self {
             Topic::Join => MAX_JOINED_BYTES,
@@ -82,65 +82,60 @@ impl Topic {
     }
 }
 
-/// A question with a known answer.
+/// A request type, with its method and response type.
 pub trait Ask: Serialize + DeserializeOwned + Sync {
-    /// Its topic. Each topic has one type.
+    /// Each method has exactly one request type.
     const TOPIC: Topic;
-    /// The type of the answer.
     type Answer: Serialize + DeserializeOwned;
 }
 
-/// The frame of a question.
+/// A request frame.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct QuestionFrame {
-    /// What it is about.
     pub topic: Topic,
-    /// The [`Ask`] of that topic, encoded.
+    /// The encoded request.
     #[serde(with = "serde_bytes")]
     pub body: Vec<u8>,
 }
 
 impl QuestionFrame {
-    /// The frame of `asked`.
-    ///
-    /// # Errors
-    /// A question that is too long.
+    /// Encodes a request. Fails if it is too long.
     pub fn of<Q: Ask>(asked: &Q) -> Result<Self, CodecError> {
         Ok(Self { topic: Q::TOPIC, body: codec::encode(asked, MAX_QUESTION_BYTES)? })
     }
 
-    /// What is asked. `Q` must be of this question's topic.
+    /// Decodes the request. `Q` must be the type for this method.
     ///
     /// # Errors
-    /// The reply to bytes that are no such question.
+    /// The error response to send if decoding fails.
     pub fn read<Q: Ask>(&self) -> Result<Q, AnswerFrame> {
         debug_assert_eq!(self.topic, Q::TOPIC);
         codec::decode(&self.body, MAX_QUESTION_BYTES)
-            .map_err(|error| AnswerFrame::Failed(format!("the question is not understood: {error}")))
+            .map_err(|error| AnswerFrame::Failed(format!("invalid request: {error}")))
     }
 }
 
-/// The frame of an answer.
+/// A response frame.
 #[derive(Serialize, Deserialize)]
 pub enum AnswerFrame {
-    /// The [`Ask::Answer`], encoded. It may hold a private key.
+    /// The encoded response, which may contain a private key.
     Answer(Zeroizing<Vec<u8>>),
-    /// The connection is refused and closed.
+    /// The client is rejected and the connection closes.
     Refused(HelloRefusal),
-    /// The question could not be answered here and now.
+    /// The request failed on this node for now.
     Failed(String),
 }
 
 impl AnswerFrame {
-    /// The answer to a question of the type `Q`.
+    /// Encodes the response to a request of type `Q`.
     pub fn to<Q: Ask>(answer: &Q::Answer) -> Self {
         match codec::encode(answer, Q::TOPIC.answer_limit()) {
             Ok(bytes) => AnswerFrame::Answer(Zeroizing::new(bytes)),
-            Err(error) => AnswerFrame::Failed(format!("the answer cannot be sent: {error}")),
+            Err(error) => AnswerFrame::Failed(format!("the response cannot be sent: {error}")),
         }
     }
 
-    /// What `answered` gives, or why it could not be done.
+    /// Encodes a handler's result.
     pub fn of<Q: Ask>(answered: Result<Q::Answer, String>) -> Self {
         answered.map_or_else(AnswerFrame::Failed, |answer| Self::to::<Q>(&answer))
     }
@@ -159,17 +154,17 @@ mod tests {
     }
 
     #[test]
-    fn a_question_is_read_as_it_was_asked_and_rubbish_is_answered() {
+    fn request_round_trips_and_junk_gets_an_error() {
         let question = QuestionFrame::of(&Double(7)).unwrap();
         assert_eq!(question.read::<Double>().ok(), Some(Double(7)));
         let rubbish = QuestionFrame { topic: Topic::Voters, body: vec![255; 9] };
         assert!(
-            matches!(rubbish.read::<Double>(), Err(AnswerFrame::Failed(why)) if why.starts_with("the question is not understood"))
+            matches!(rubbish.read::<Double>(), Err(AnswerFrame::Failed(why)) if why.starts_with("invalid request"))
         );
     }
 
     #[test]
-    fn an_answer_that_is_too_long_is_a_failure() {
+    fn oversized_response_becomes_an_error() {
         assert!(matches!(AnswerFrame::to::<Double>(&vec![1; 9]), AnswerFrame::Answer(_)));
         assert!(matches!(AnswerFrame::to::<Double>(&vec![1; MAX_ANSWER_BYTES + 1]), AnswerFrame::Failed(_)));
         assert!(Topic::Join.answer_limit() > Topic::Certify.answer_limit());

@@ -1,33 +1,34 @@
-//! Decides when a node believes that it was removed: one member may err or lie, two are believed. Pure.
+//! Decides when a node accepts that it was removed. One member may be wrong or malicious, so two
+//! must report it.
 
 use super::hello::HelloRefusal;
 use crate::clock::BootInstant;
 use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
 
-/// So many members must report the removal, or the only other member.
+/// Reports required, unless there is only one other member.
 const ENOUGH: usize = 2;
-/// After a peer has reported this node's removal, this node does not contact it for this time: that would only fill the peer's log.
+/// A peer that reported the removal is not contacted for this long, to avoid flooding its log.
 const QUIET: Duration = Duration::from_secs(60);
 
-/// Which members say that this node was removed, and since when. Bounded by the members that this node knows.
+/// The members that report this node as removed, with the time of each report.
 #[derive(Debug, Default)]
 pub struct RemovalReports {
     said: BTreeMap<SocketAddr, (BootInstant, HelloRefusal)>,
 }
 
 impl RemovalReports {
-    /// The member at `addr` reports that this node was removed. Gives whether the reports are to be believed by now, of `others` members.
+    /// Records a report. Returns true if enough of the `others` members now agree.
     pub fn said_by(&mut self, addr: SocketAddr, words: HelloRefusal, others: usize, now: BootInstant) -> bool {
         self.said.insert(addr, (now, words));
         self.said.len() >= ENOUGH.min(others.max(1))
     }
 
-    /// The member at `addr` treats this node as a member.
+    /// Withdraws the report of a member that has accepted this node again.
     pub fn denied_by(&mut self, addr: SocketAddr) {
         self.said.remove(&addr);
     }
 
-    /// The report of the member at `addr`, if this node should not contact it now.
+    /// Returns the member's report while it should not be contacted.
     pub fn quiet(&self, addr: SocketAddr, now: BootInstant) -> Option<&HelloRefusal> {
         self.said.get(&addr).filter(|(said, _)| now.saturating_since(*said) < QUIET).map(|(_, words)| words)
     }
@@ -51,17 +52,17 @@ mod tests {
     }
 
     #[test]
-    fn one_member_alone_is_not_believed_unless_there_is_no_other() {
+    fn one_report_suffices_only_with_one_peer() {
         let mut reports = RemovalReports::default();
         assert!(!reports.said_by(addr(1), removed(), 4, at(1)));
-        assert!(!reports.said_by(addr(1), removed(), 4, at(2)), "not by saying it again");
+        assert!(!reports.said_by(addr(1), removed(), 4, at(2)), "repeating a report does not count");
         assert!(reports.said_by(addr(2), removed(), 4, at(3)));
         assert!(RemovalReports::default().said_by(addr(1), removed(), 1, at(1)));
         assert!(RemovalReports::default().said_by(addr(1), removed(), 0, at(1)), "before others are known");
     }
 
     #[test]
-    fn who_takes_this_node_for_a_member_has_changed_its_mind() {
+    fn acceptance_withdraws_a_report() {
         let mut reports = RemovalReports::default();
         reports.said_by(addr(1), removed(), 4, at(1));
         reports.denied_by(addr(1));
@@ -69,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn only_who_has_said_it_is_left_alone_and_for_a_minute() {
+    fn reporter_is_left_alone_for_a_minute() {
         let mut reports = RemovalReports::default();
         reports.said_by(addr(1), removed(), 4, at(1));
         assert_eq!(reports.quiet(addr(1), at(60)), Some(&removed()));

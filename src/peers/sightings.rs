@@ -1,4 +1,4 @@
-//! Addresses that this node has learned outside the replicated state. Pure.
+//! Addresses learned outside the replicated state.
 
 use crate::{clock::BootInstant, model::NodeId};
 use std::{
@@ -7,9 +7,9 @@ use std::{
     time::Duration,
 };
 
-/// A sighting counts this long. A moved member repeats it until the state has its address.
+/// Lifetime of a hint. A moved member repeats it until the state has its new address.
 const VALID: Duration = Duration::from_secs(30);
-/// Unknown callers that are remembered.
+/// Number of unknown callers remembered.
 const CALLERS: usize = 8;
 
 /// Members that have moved, and unknown addresses that have connected to this node.
@@ -20,7 +20,7 @@ pub struct Sightings {
 }
 
 impl Sightings {
-    /// A member has said, over an authenticated connection, that it listens at `addr`.
+    /// Records a new address that a member announced over an authenticated connection.
     pub fn note_move(&mut self, id: NodeId, addr: SocketAddr, now: BootInstant) {
         self.moved.retain(|_, (_, at)| is_valid(*at, now));
         self.moved.insert(id, (addr, now));
@@ -31,14 +31,15 @@ impl Sightings {
         self.moved.iter().filter(move |(_, (_, at))| is_valid(*at, now)).map(|(id, (addr, _))| (*id, *addr))
     }
 
-    /// An address that is no member's has connected. That proves nothing: it is only worth a call.
+    /// Records a connection from an unknown address. It is unauthenticated, so only a candidate to
+    /// call.
     pub fn note_caller(&mut self, ip: IpAddr, now: BootInstant) {
         self.callers.retain(|(known, _)| *known != ip);
         self.callers.push_front((ip, now));
         self.callers.truncate(CALLERS);
     }
 
-    /// The latest first.
+    /// Recent unknown callers, latest first.
     pub fn callers(&self, now: BootInstant) -> impl Iterator<Item = IpAddr> {
         self.callers.iter().filter(move |(_, at)| is_valid(*at, now)).map(|(ip, _)| *ip)
     }
@@ -53,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sightings_are_bounded_and_expire() {
+    fn hints_are_bounded_and_expire() {
         let (start, mut sightings) = (BootInstant::default(), Sightings::default());
         let addr = SocketAddr::from(([10, 0, 0, 51], 7400));
         sightings.note_move(NodeId(1), addr, start);

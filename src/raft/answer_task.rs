@@ -1,4 +1,5 @@
-//! Answers other members' questions to Raft. The sender is looked up again at every question, so a removed node is refused at its next one.
+//! Handles other members' Raft requests. The sender is looked up for every request, so a removal
+//! takes effect at once.
 
 use super::{
     io::state_machine::is_readable,
@@ -23,13 +24,13 @@ use openraft::{
 };
 use tokio::time::sleep;
 
-/// Directors that are named in an answer to `WhoVotes`.
+/// Maximum number of directors listed in a response about the voters.
 const DIRECTORS_NAMED: usize = 64;
 
 impl RaftNode {
-    /// Answers the member `id` with this certificate. `status`: what it is to this node, or why it is refused.
+    /// Handles a request from member `id`. `status` is the result of looking the sender up.
     ///
-    /// `None`: the question is not of one of Raft's topics.
+    /// Returns `None` for methods that do not belong to Raft.
     pub async fn answer(
         &self,
         (id, certificate): (NodeId, &Certificate),
@@ -64,7 +65,7 @@ impl RaftNode {
             return Ok(AnswerFrame::of::<FetchState>(self.answer_state(question.read()?).await));
         }
         let Propose(packed) = question.read()?;
-        let change = packed.command().map_err(|error| AnswerFrame::Failed(format!("the change is not understood: {error}")))?;
+        let change = packed.command().map_err(|error| AnswerFrame::Failed(format!("invalid change: {error}")))?;
         Ok(AnswerFrame::to::<Propose>(&propose(self, status, change).await))
     }
 
@@ -81,18 +82,18 @@ impl RaftNode {
         }
     }
 
-    /// The reply to a member that is refused. A member that learns of its removal stops and deletes its data, so it is not told while its vote may
-    /// still be needed.
+    /// The response to a rejected member. A node that learns of its removal stops and deletes its
+    /// data, so it is not told while its vote may still be needed.
     pub fn refused(&self, id: NodeId, refusal: HelloRefusal) -> AnswerFrame {
         match refusal {
             HelloRefusal::Removed { .. } if self.still_votes(id) => AnswerFrame::Failed(format!(
-                "{id} was removed; it votes until a majority of the others has committed its removal"
+                "{id} was removed; it remains a voter until a majority of the others has committed its removal"
             )),
             refusal => AnswerFrame::Refused(refusal),
         }
     }
 
-    /// The voters of the newest membership in this node's log, committed or not.
+    /// The voters in the newest membership of this node's log, committed or not.
     pub fn voters(&self) -> Vec<VotingPeer> {
         let metrics = self.raft().metrics();
         let metrics = metrics.borrow_watched();
@@ -102,7 +103,7 @@ impl RaftNode {
         membership.voter_ids().filter_map(voter).collect()
     }
 
-    /// Whether `id` votes as far as this node knows, and `certificate`, which may name no number, is of the same name.
+    /// True if `id` is a known voter and the certificate has its name.
     pub(super) fn votes(&self, id: NodeId, certificate: &Certificate) -> bool {
         self.voters().iter().any(|voter| voter.is(id, certificate))
     }
@@ -112,7 +113,7 @@ impl RaftNode {
     }
 }
 
-/// The reason for which a Raft message is refused, if there is one.
+/// Returns the error response if a Raft message must be rejected.
 fn raft_refusal(
     node: &RaftNode,
     (id, certificate): (NodeId, &Certificate),
@@ -121,8 +122,8 @@ fn raft_refusal(
 ) -> Option<AnswerFrame> {
     let speaks_for = request.speaks_for();
     if speaks_for != id {
-        tracing::warn!(from = %id, %speaks_for, "raft message for another node refused");
-        return Some(AnswerFrame::Failed(format!("{id} speaks for {speaks_for}")));
+        tracing::warn!(from = %id, %speaks_for, "rejected a raft message sent in another node's name");
+        return Some(AnswerFrame::Failed(format!("{id} sent a message in the name of {speaks_for}")));
     }
     let status = match status {
         Ok(status) => status,
@@ -143,16 +144,17 @@ fn raft_refusal(
     if sender.is_heard(leaderless) {
         return None;
     }
-    tracing::debug!(from = %id, leaderless, "raft message of a node that does not vote refused");
+    tracing::debug!(from = %id, leaderless, "rejected a raft message from a non-voter");
     if leaderless {
-        // Other members may know more: until they have answered, the sender tries again.
+        // Other members may know a newer membership. The sender retries while they are asked.
         node.doubts().notify_one();
     }
-    Some(AnswerFrame::Failed(format!("{id} does not vote, as far as {} knows", node.id())))
+    Some(AnswerFrame::Failed(format!("{id} is not a voter, as far as {} knows", node.id())))
 }
 
-/// A leader that is removed, or gives its vote away, keeps leading until the voters have committed that, or until no successor can take over in
-/// order: `leave` on a leader needs that, and on a founder. It leads only in the term that it was elected for, and is not elected again.
+/// True if the sender is the current leader, in its own term. A leader that is removed or demoted
+/// keeps leading until that is committed or it has handed over; `leave` on a leader or founder
+/// depends on this. It cannot be elected again.
 fn leads_on(node: &RaftNode, id: NodeId, request: &RaftRequest) -> bool {
     let Some(vote) = leader_vote(request) else { return false };
     let metrics = node.raft().metrics();
@@ -160,7 +162,7 @@ fn leads_on(node: &RaftNode, id: NodeId, request: &RaftRequest) -> bool {
     metrics.current_leader == Some(id.0) && metrics.vote == vote
 }
 
-/// The sender's vote, if the request is one that only leaders send.
+/// The sender's vote, for requests that only leaders send.
 fn leader_vote(request: &RaftRequest) -> Option<Vote> {
     match request {
         RaftRequest::Append { request, .. } => Some(request.vote),
@@ -169,7 +171,7 @@ fn leader_vote(request: &RaftRequest) -> Option<Vote> {
     }
 }
 
-/// The voters that this node knows, and directors to ask besides.
+/// The known voters, and directors that can also be asked.
 fn voters(node: &RaftNode) -> Voters {
     let state = node.published().borrow().state.clone();
     let directors = state.directors().take(DIRECTORS_NAMED).map(|record| (record.id, record.addr)).collect();
@@ -180,13 +182,13 @@ fn voters(node: &RaftNode) -> Voters {
 
 async fn propose(node: &RaftNode, status: &PeerStatus, change: Command) -> Proposed {
     let PeerStatus::Member { record, director } = status else {
-        // The sender knows later entries than this node, so this node does not lead.
+        // The sender has newer entries than this node, so this node is not the leader.
         return Proposed::NotLeader { leader: None };
     };
     if may_propose(record, *director, &change) {
         return node.propose_here(change, &record.name).await;
     }
-    tracing::warn!(from = %record.name, %change, "proposal refused: not the sender's to make");
+    tracing::warn!(from = %record.name, %change, "rejected a proposal that the sender is not permitted to make");
     Proposed::Forbidden(forbidden(node, record))
 }
 
@@ -200,7 +202,7 @@ async fn answer_raft(node: &RaftNode, request: RaftRequest) -> Result<RaftAnswer
     let raft = node.raft();
     let failed = |error: &dyn std::fmt::Display| error.to_string();
     if node.is_conflict(&request) {
-        return Err(format!("{} has committed entries that the leader lacks: was a disk restored?", node.id()));
+        return Err(format!("{} has committed entries that the leader lacks: check whether a disk was restored", node.id()));
     }
     match request {
         RaftRequest::Append { request, is_backed } => {
@@ -214,7 +216,7 @@ async fn answer_raft(node: &RaftNode, request: RaftRequest) -> Result<RaftAnswer
         RaftRequest::PreVote(request) => raft.pre_vote(request).await.map(RaftAnswer::Vote).map_err(|e| failed(&e)),
         RaftRequest::Snapshot { vote, is_backed, meta, data } => {
             if !is_readable(&data) {
-                return Err("the snapshot is not understood: is another version of lvs-agent installed here?".to_owned());
+                return Err("the snapshot cannot be decoded: check that both nodes run compatible versions of lvs-agent".to_owned());
             }
             node.leader_contact().now(is_backed);
             let snapshot = Snapshot { meta, snapshot: data };
@@ -226,9 +228,9 @@ async fn answer_raft(node: &RaftNode, request: RaftRequest) -> Result<RaftAnswer
     }
 }
 
-/// Gives entries or a heartbeat to openraft, which answers only when all earlier entries are on
-/// disk. On a slow disk the leader would take that for silence. So a heartbeat that claims nothing
-/// beyond what this node has acknowledged to the same leader waits only briefly.
+/// Passes entries or a heartbeat to openraft, which responds only once all earlier entries are on
+/// disk. On a slow disk the leader would see a timeout. A heartbeat that claims nothing beyond what
+/// this node has already acknowledged to the same leader is therefore answered after a short wait.
 async fn append(node: &RaftNode, request: AppendEntriesRequest<TypeConfig>) -> Result<AppendEntriesResponse<TypeConfig>, String> {
     let (vote, is_heartbeat) = (request.vote, request.entries.is_empty());
     let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
@@ -238,7 +240,8 @@ async fn append(node: &RaftNode, request: AppendEntriesRequest<TypeConfig>) -> R
         is_heartbeat && last <= acknowledged() && node.log().vote() == Some(vote)
     };
     let response = tokio::select! {
-        // Cancel-safe, both: openraft has the request by then, and only its response is dropped.
+        // Both arms are cancel-safe: openraft already has the request, and only its response is
+        // dropped.
         response = node.raft().append_entries(request) => response.map_err(|error| error.to_string())?,
         true = is_nothing_new => AppendEntriesResponse::Success,
     };

@@ -1,4 +1,4 @@
-//! What a leader tells with each message: whether a majority of the voters is behind it.
+//! The flag in a leader's messages that says whether it has a quorum.
 
 use super::timing::RaftTiming;
 use std::{
@@ -9,30 +9,29 @@ use std::{
     time::Duration,
 };
 
-/// What this node's messages say while it leads. Clones share it: the heartbeat task sets it, each client for a peer looks it up.
+/// Set by the heartbeat task and read by each peer's client. Clones share state.
 #[derive(Clone, Debug)]
 pub struct Backing(Arc<AtomicBool>);
 
 impl Default for Backing {
-    /// Who has just been elected has a majority.
+    /// A newly elected leader has a quorum.
     fn default() -> Self {
         Self(Arc::new(AtomicBool::new(true)))
     }
 }
 
 impl Backing {
-    /// From now on messages say this. Returns whether they said something else.
+    /// Sets the flag. Returns true if it changed.
     pub fn set(&self, is_backed: bool) -> bool {
         self.0.swap(is_backed, Ordering::Relaxed) != is_backed
     }
 
-    /// What they say.
     pub fn is_backed(&self) -> bool {
         self.0.load(Ordering::Relaxed)
     }
 }
 
-/// Whether a leader has a majority behind it: one that has acknowledged it lately, or has elected it so short a while ago (`led_for`) that it need not have.
+/// True if a majority has recently acknowledged the leader, or it was elected too recently to tell.
 pub fn is_backed(is_acknowledged: bool, led_for: Duration, timing: RaftTiming) -> bool {
     is_acknowledged || led_for <= timing.longest_silence(true)
 }

@@ -1,9 +1,9 @@
-//! The effective membership of this node: the last one in its log, else its snapshot's.
+//! Tracks the effective membership: the last one in the log, or else the snapshot's.
 
 use super::types::{LogId, StoredMembership};
 use std::collections::BTreeMap;
 
-/// The memberships that this node stores.
+/// The memberships in the log and the snapshot.
 #[derive(Clone, Debug, Default)]
 pub struct StoredMemberships {
     in_log: BTreeMap<u64, StoredMembership>,
@@ -13,39 +13,40 @@ pub struct StoredMemberships {
 }
 
 impl StoredMemberships {
-    /// An entry with a membership is appended.
+    /// Records an appended membership entry.
     pub fn append(&mut self, index: u64, membership: StoredMembership) {
         self.in_log.insert(index, membership);
     }
 
-    /// Every entry from `first` on is removed.
+    /// Drops entries from `first` on.
     pub fn truncate_from(&mut self, first: u64) {
         self.in_log.split_off(&first);
     }
 
-    /// A snapshot of everything up to `end` takes the place of the former one.
+    /// Records a new snapshot that ends at `end`.
     pub fn snapshot(&mut self, end: Option<LogId>, membership: StoredMembership) {
         self.in_snapshot = membership;
         self.snapshot_end = end;
     }
 
-    /// Every entry up to `last` is removed; a snapshot has them.
+    /// Drops entries up to `last`, which a snapshot covers.
     pub fn purge_to(&mut self, last: u64) {
         self.in_log = self.in_log.split_off(&last.saturating_add(1));
     }
 
-    /// The effective membership, if the guard has not been told it yet.
+    /// The effective membership, if it has not been sent to the guard yet.
     pub fn untold(&self) -> Option<StoredMembership> {
         let effective = self.effective();
         (self.told.as_ref() != Some(effective)).then(|| effective.clone())
     }
 
-    /// Notes that the guard was told `membership` as the effective one.
+    /// Records that `membership` was sent to the guard.
     pub fn told(&mut self, membership: StoredMembership) {
         self.told = Some(membership);
     }
 
-    /// The effective membership. For indexes that a snapshot covers, the snapshot's counts: an entry there may be one that was never committed.
+    /// The effective membership. The snapshot takes precedence for the indexes that it covers,
+    /// where the log may hold an uncommitted entry.
     pub fn effective(&self) -> &StoredMembership {
         let after_snapshot = self.snapshot_end.as_ref().map_or(0, |end| end.index.saturating_add(1));
         self.in_log.range(after_snapshot..).next_back().map_or(&self.in_snapshot, |(_, membership)| membership)
@@ -67,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_one_in_the_log_counts_and_goes_back_when_it_is_truncated() {
+    fn last_membership_applies_and_truncation_reverts() {
         let mut memberships = StoredMemberships::default();
         assert_eq!(memberships.effective(), &StoredMembership::default());
         memberships.append(3, stored(3, &[1]));
@@ -80,11 +81,11 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_counts_until_the_log_goes_beyond_it() {
+    fn snapshot_applies_until_the_log_passes_it() {
         let mut memberships = StoredMemberships::default();
         memberships.append(5, stored(5, &[1, 9]));
         memberships.snapshot(Some(id(10)), stored(7, &[1, 2, 3]));
-        assert_eq!(memberships.effective(), &stored(7, &[1, 2, 3]), "an entry that the snapshot covers does not count");
+        assert_eq!(memberships.effective(), &stored(7, &[1, 2, 3]), "the snapshot overrides entries that it covers");
         memberships.append(11, stored(11, &[1, 2]));
         assert_eq!(memberships.effective(), &stored(11, &[1, 2]));
         memberships.truncate_from(11);
@@ -92,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn purging_what_a_snapshot_has_changes_nothing() {
+    fn purge_keeps_effective_membership() {
         let mut memberships = StoredMemberships::default();
         memberships.append(5, stored(5, &[1, 2]));
         memberships.snapshot(Some(id(6)), stored(5, &[1, 2]));

@@ -1,35 +1,29 @@
-//! The errors of a Raft that does not start, or that stops by itself.
+//! Errors that prevent Raft from starting or make it stop.
 
 use super::io::store_error::StoreError;
 use crate::tasks::TaskFault;
 use std::{path::PathBuf, sync::Arc};
 
-/// Why a node's Raft does not start.
 #[derive(Debug, thiserror::Error)]
 pub enum RaftStartError {
-    /// The log cannot be used.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// openraft refuses what it found.
-    #[error("the Raft log of {} cannot be continued: {why}", data_dir.display())]
+    /// openraft rejected the stored state.
+    #[error("cannot resume from the Raft log in {}: {why}", data_dir.display())]
     Raft {
-        /// Where it is.
         data_dir: PathBuf,
-        /// Why.
         why: String,
     },
 }
 
-/// Why a node's Raft has stopped by itself. The agent logs it and exits; the guard starts it again.
+/// A fatal Raft error. The worker logs it and exits, and the guard restarts the worker.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum RaftFault {
-    /// The log stores nothing more.
     #[error(transparent)]
     Store(Arc<StoreError>),
-    /// openraft gave up.
+    /// openraft stopped.
     #[error("raft stopped: {0}")]
     Raft(String),
-    /// One of its tasks ended.
     #[error(transparent)]
     Task(#[from] TaskFault),
 }

@@ -1,7 +1,8 @@
-//! The commands and state of log format 3 (commit 2ff94a5), and their conversion to today's.
+//! The commands and state of log format 3 (commit 2ff94a5), and their conversion to the current
+//! types.
 //!
-//! Only the types whose encoding has changed since are copied here; they must stay as they are.
-//! A conversion depends on nothing but its input, so all nodes get the same entry at the same index.
+//! Only types whose encoding has since changed are copied here, and they must not be modified.
+//! Conversions are deterministic, so all nodes get the same entry at the same index.
 
 use crate::{
     model::{

@@ -1,4 +1,5 @@
-//! A leader's heartbeats. openraft's own clock, which would tick five times for each, stands still meanwhile.
+//! Sends the leader's heartbeats. This replaces openraft's ticker, which would wake five times per
+//! heartbeat.
 
 use super::{
     backing::{Backing, is_backed},
@@ -12,7 +13,7 @@ use std::collections::BTreeSet;
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
-/// Has heartbeats sent while this node leads, until `shutdown`: to these recipients, who are told whether a majority is behind it.
+/// Triggers heartbeats while this node leads, and updates their recipients and quorum flag.
 pub async fn run(node: RaftNode, (recipients, backing): (Recipients, Backing), shutdown: CancellationToken) {
     let mut server = node.raft().server_metrics();
     let mut clock = interval(node.timing().heartbeat);
@@ -20,12 +21,12 @@ pub async fn run(node: RaftNode, (recipients, backing): (Recipients, Backing), s
     let mut sent = 0_u32;
     loop {
         if led_voters(&node).is_none() {
-            // If it leads again, a majority has elected it.
+            // If it leads again, a majority will have elected it.
             backing.set(true);
             tokio::select! {
-                // Cancel-safe, both: they only say that something is new.
+                // Both arms are cancel-safe.
                 () = shutdown.cancelled() => return,
-                // openraft is gone, which `view_task::watch_faults` says.
+                // openraft has stopped, which the fault watcher reports.
                 changed = server.changed() => if changed.is_err() { return shutdown.cancelled().await },
             }
             sent = 0;
@@ -33,7 +34,7 @@ pub async fn run(node: RaftNode, (recipients, backing): (Recipients, Backing), s
             continue;
         }
         tokio::select! {
-            // Cancel-safe, both: a tick that was missed comes again.
+            // Both arms are cancel-safe.
             () = shutdown.cancelled() => return,
             _ = clock.tick() => {}
         }
@@ -41,12 +42,12 @@ pub async fn run(node: RaftNode, (recipients, backing): (Recipients, Backing), s
         let is_news = backing.set(is_backed(node.is_leader_with_quorum(), node.timing().heartbeat * sent, node.timing()));
         recipients.set((!is_news && !sent.is_multiple_of(BEATS_TO_LEARNERS)).then_some(voters));
         sent = sent.wrapping_add(1);
-        // A stopped Raft says so elsewhere.
+        // The fault watcher reports a stopped Raft.
         let _ = node.raft().trigger().heartbeat().await;
     }
 }
 
-/// Who votes where this node leads, by a membership that need not be committed yet, and by the last one that is.
+/// If this node leads, the voters of both the newest and the committed membership.
 fn led_voters(node: &RaftNode) -> Option<BTreeSet<NodeId>> {
     let metrics = node.raft().server_metrics();
     let metrics = metrics.borrow_watched();

@@ -1,24 +1,25 @@
-//! Decides what a leader does with an answer of a later term from a node that does not vote. Pure.
+//! Limits how often a leader accepts a higher term from a non-voter.
 
 use super::types::Vote;
 use crate::clock::BootInstant;
 use std::time::Duration;
 
-/// Between two such answers that are believed.
+/// Minimum interval between accepted responses.
 const PAUSE: Duration = Duration::from_secs(600);
-/// Terms that such an answer may be ahead. Terms are 64 bits: they last.
+/// Maximum accepted jump. Terms have 64 bits, so they cannot be exhausted at this rate.
 const AHEAD: u64 = 1 << 32;
 
-/// When one was last believed.
+/// The time of the last accepted response.
 #[derive(Debug, Default)]
 pub struct LaterVotes(Option<BootInstant>);
 
 impl LaterVotes {
-    /// The part of `theirs` that the leader with the vote `ours` accepts; `None`: nothing.
+    /// Returns the vote to accept in place of `theirs`, or `None` to ignore it.
     ///
-    /// A leader that learns of a later term steps down, so a member that does not vote could keep the cluster without a leader, or pose as one. But
-    /// a member that voted in a later term, for itself or for a candidate that never led, would accept nothing from a leader of an earlier term. For
-    /// its sake one such answer in ten minutes counts, as the bare number of a term.
+    /// A leader steps down on seeing a higher term, so a non-voter could keep the cluster
+    /// leaderless or pose as the leader. But a former voter that voted in a higher term, for a
+    /// candidate that never led, rejects everything from the current leader. To let it recover, one
+    /// such response every ten minutes is accepted, as an uncommitted vote.
     pub fn believed(&mut self, theirs: &Vote, ours: &Vote, now: BootInstant) -> Option<Vote> {
         let (theirs, term) = (theirs.leader_id, ours.leader_id.term);
         let is_near = theirs.term > term && theirs.term - term <= AHEAD;
@@ -35,11 +36,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_later_term_counts_once_in_ten_minutes_and_makes_nobody_the_leader() {
+    fn higher_term_is_accepted_once_in_ten_minutes() {
         let at = |seconds| BootInstant::from_boot(Duration::from_secs(seconds));
         let (ours, mut votes) = (Vote::new_committed(5, 1), LaterVotes::default());
-        assert_eq!(votes.believed(&Vote::new_committed(5, 1), &ours, at(1)), None, "it is ours");
-        assert_eq!(votes.believed(&Vote::new(u64::MAX, 4), &ours, at(1)), None, "no term would be left");
+        assert_eq!(votes.believed(&Vote::new_committed(5, 1), &ours, at(1)), None, "not a higher term");
+        assert_eq!(votes.believed(&Vote::new(u64::MAX, 4), &ours, at(1)), None, "would exhaust the terms");
         assert_eq!(votes.believed(&Vote::new_committed(1000, 4), &ours, at(2)), Some(Vote::new(1000, 4)), "uncommitted");
         assert_eq!(votes.believed(&Vote::new(2000, 4), &ours, at(601)), None);
         assert_eq!(votes.believed(&Vote::new(2000, 4), &ours, at(602)), Some(Vote::new(2000, 4)));

@@ -1,25 +1,27 @@
-//! The interface by which the guard is told the effective membership before it is reported as stored (docs/lease.md, "Known before stored").
+//! Passes the effective membership to the guard before it is reported as stored (see
+//! docs/internals/lease.md).
 
 use crate::vip::LeaseMembership;
 
-/// Why the membership could not be told. The node stops storing: the process ends and is started again.
+/// The guard did not acknowledge a membership. The log stops and the worker restarts.
 #[derive(Debug, thiserror::Error)]
-#[error("the guard was not told who votes: {0}")]
+#[error("cannot send the voters to the guard: {0}")]
 pub struct MembershipObserverError(pub String);
 
 /// The receiver of effective memberships: the guard.
 #[async_trait::async_trait]
 pub trait MembershipObserver: Send + Sync + 'static {
-    /// Makes the effective membership of this node's log known, and returns when it is. It may go back to an older one when the log is truncated.
+    /// Reports the log's effective membership and waits for the acknowledgement. Truncation may
+    /// revert it to an older one.
     ///
-    /// Called on a thread of the log's own, in the order of the log's changes, one at a time.
+    /// Called on the log's thread, one at a time, in log order.
     ///
     /// # Errors
-    /// The log then refuses everything that follows.
+    /// The log rejects all later writes.
     async fn effective(&self, membership: LeaseMembership) -> Result<(), MembershipObserverError>;
 }
 
-/// The membership observer of a node that is being founded: no guard runs yet, and a guard that starts asks for the membership on disk.
+/// Used while founding a cluster. No guard runs yet; it gets the stored membership when it starts.
 pub(super) struct NoGuard;
 
 #[async_trait::async_trait]

@@ -1,4 +1,4 @@
-//! Raft's questions to other nodes over TCP: its own messages, proposals to the leader, and which nodes vote.
+//! Raft's RPC types: protocol messages, proposals, and queries for voters and state.
 
 use super::packed_command::{MAX_CHANGE_BYTES, PackedCommand};
 use super::types::{AppliedEntry, LogId, SnapshotMeta, TypeConfig, Vote};
@@ -18,50 +18,44 @@ use std::{
     net::SocketAddr,
 };
 
-/// Longest entry of the log: a change, or a membership, with its log id.
+/// Size limit of a log entry, including its log ID.
 pub const MAX_ENTRY_BYTES: usize = MAX_CHANGE_BYTES + (64 << 10);
-/// Longest snapshot, compressed: rules, as many verdicts with their votes, members.
+/// Size limit of a compressed snapshot.
 pub const MAX_SNAPSHOT_BYTES: usize = 32 << 20;
-/// Entries for one follower are sent in frames of about this size, or one by one where a single one is longer.
+/// Approximate batch size for replication. A larger entry is sent alone.
 pub const APPEND_BYTES: usize = 2 << 20;
-/// A snapshot's message, with everything around the state, is a question like any other.
+/// A snapshot and its metadata must fit in one request.
 const _: () = assert!(MAX_SNAPSHOT_BYTES + (64 << 10) <= MAX_QUESTION_BYTES);
 
-/// A message of the Raft protocol.
+/// A Raft protocol message.
 #[derive(Serialize, Deserialize)]
 pub enum RaftRequest {
     /// Entries, or a heartbeat.
     Append {
-        /// What openraft has to say.
         #[serde(with = "wire")]
         request: AppendEntriesRequest<TypeConfig>,
-        /// A majority of the voters is behind the leader.
+        /// The leader has a quorum.
         is_backed: bool,
     },
-    /// An election.
     Vote(#[serde(with = "wire")] VoteRequest<TypeConfig>),
-    /// A candidate asks whether it would be elected.
     PreVote(#[serde(with = "wire")] VoteRequest<TypeConfig>),
-    /// The whole state.
     Snapshot {
-        /// The leader's.
+        /// The leader's vote.
         #[serde(with = "wire")]
         vote: Vote,
-        /// A majority of the voters is behind the leader.
+        /// The leader has a quorum.
         is_backed: bool,
-        /// Up to where, and the membership there.
         #[serde(with = "wire")]
         meta: SnapshotMeta,
-        /// The state.
         #[serde(with = "serde_bytes")]
         data: Vec<u8>,
     },
-    /// The receiver shall become the leader.
+    /// Asks the receiver to take over as leader.
     Transfer(#[serde(with = "wire")] TransferLeaderRequest<TypeConfig>),
 }
 
 impl RaftRequest {
-    /// The node in whose name the message is: its leader or its candidate.
+    /// The leader or candidate that the message claims to come from.
     pub fn speaks_for(&self) -> NodeId {
         NodeId(match self {
             RaftRequest::Append { request, .. } => request.vote.leader_id.node_id,
@@ -77,16 +71,13 @@ impl Ask for RaftRequest {
     type Answer = RaftAnswer;
 }
 
-/// The answer to a [`RaftRequest`].
+/// The response to a [`RaftRequest`].
 #[derive(Serialize, Deserialize)]
 pub enum RaftAnswer {
-    /// To `Append`.
     Append(#[serde(with = "wire")] AppendEntriesResponse<TypeConfig>),
-    /// To `Vote` and `PreVote`.
+    /// For both `Vote` and `PreVote`.
     Vote(#[serde(with = "wire")] VoteResponse<TypeConfig>),
-    /// To `Snapshot`.
     Snapshot(#[serde(with = "wire")] SnapshotResponse<TypeConfig>),
-    /// To `Transfer`.
     Transfer(#[serde(with = "wire")] TransferLeaderResponse<TypeConfig>),
 }
 
@@ -99,7 +90,7 @@ impl Ask for Propose {
     type Answer = Proposed;
 }
 
-/// A node that hears no leader asks a member which nodes vote.
+/// Asks a member for the voters, when no leader is reachable.
 #[derive(Serialize, Deserialize)]
 pub struct WhoVotes;
 
@@ -108,35 +99,33 @@ impl Ask for WhoVotes {
     type Answer = Voters;
 }
 
-/// The voters, as far as one node knows.
+/// The voters as known to one node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Voters {
-    /// In any of the voter sets of the newest membership in its log.
+    /// All voters of the newest membership in its log.
     pub voters: BTreeSet<NodeId>,
-    /// Directors with their addresses, which can be asked, too.
+    /// Directors that can also be asked.
     pub directors: BTreeMap<NodeId, SocketAddr>,
 }
 
 /// The result of a proposal at one node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Proposed {
-    /// Committed, applied.
+    /// Committed and applied.
     Done(AppliedEntry),
-    /// This node does not lead. Nothing was written.
+    /// This node is not the leader. Nothing was written.
     NotLeader {
-        /// The leader, if it is known.
         leader: Option<NodeId>,
     },
     /// The change may or may not be committed.
     Unknown(String),
-    /// The sender may not have this changed. Nothing was written.
+    /// The sender is not permitted to make this change. Nothing was written.
     Forbidden(String),
 }
 
-/// A snapshot as it lies on disk and goes over the network. It holds secrets, so Debug tells its length only.
+/// A snapshot, as stored and sent. It contains secrets, so `Debug` shows only its length.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub struct StoredSnapshot {
-    /// Up to where, and the membership there.
     #[serde(with = "wire")]
     pub meta: SnapshotMeta,
     /// The state, encoded by the state machine.
@@ -150,12 +139,12 @@ impl fmt::Debug for StoredSnapshot {
     }
 }
 
-/// Asks a member how far its replica is.
+/// Asks a member for its replica's position.
 #[derive(Serialize, Deserialize)]
 pub struct FetchState {
-    /// The state itself is wanted, too.
+    /// Also requests the state itself.
     pub snapshot: bool,
-    /// An entry of the sender's log; the answer says whether the receiver has it.
+    /// An entry in the sender's log. The response says whether the receiver has it.
     #[serde(with = "wire")]
     pub entry: Option<LogId>,
 }
@@ -165,20 +154,17 @@ impl Ask for FetchState {
     type Answer = StateAnswer;
 }
 
-/// The answer to [`FetchState`].
+/// The response to [`FetchState`].
 #[derive(Serialize, Deserialize)]
 pub struct StateAnswer {
-    /// The member that answers.
     pub node: NodeId,
-    /// Its current term.
     pub term: u64,
-    /// The last entry that it has applied.
     #[serde(with = "wire")]
     pub applied: Option<LogId>,
-    /// The revision of its rules.
+    /// The revision of its cluster configuration.
     pub revision: u64,
     /// Its log lacks [`FetchState::entry`].
     pub lacks_entry: bool,
-    /// Its state, if that was requested.
+    /// Present if requested.
     pub snapshot: Option<StoredSnapshot>,
 }

@@ -1,13 +1,7 @@
-//! Raft: openraft with a durable log, over the connections of `peers`.
+//! Raft: openraft with a durable log, over the RPC layer.
 //!
-//! # Layout
-//! `task` is the handle that the agent has; `task/start` starts it and `task/stop` stops it, `task/found` writes the log of a new cluster,
-//! `task/leave` takes a node out. `propose_task` gets changes committed, `view_task` publishes leader, voters and quorum, `answer_task` answers
-//! members with what `permissions` allows. `voters/` decides who votes. `vouching` decides whose Raft messages are accepted, `vouch_task` asks for that,
-//! `later_votes` decides what a leader accepts of later terms. `types` names openraft's types, `wire` their bytes, `packed_command` what the log holds, `message` has Raft's questions, `record` the form of
-//! records on disk; `effective_membership` knows which membership counts, `timing` the rhythm, `heartbeat_task` sends a leader's heartbeats to the
-//! `recipients`, with word of its `backing`. `io` holds the log, the state machine and openraft's client.
-//! `slow_disk` keeps elections working on slow disks, `task/replica` compares and fetches replicas, `replacement` makes a new log of one.
+//! [`RaftNode`] is the agent's handle. Around it are tasks that propose changes, publish the
+//! [`RaftView`], serve other members' requests, send heartbeats and choose the voters.
 
 mod answer_task;
 mod backing;
@@ -55,25 +49,25 @@ pub use voters::{MAX_VOTERS, Precedence, precedence, voter_limit};
 use crate::model::NodeId;
 use std::collections::BTreeSet;
 
-/// The view of this node's Raft: leader, voters, quorum.
+/// This node's view of Raft: leader, voters and quorum.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RaftView {
     /// The leader, as far as this node knows.
     pub leader: Option<NodeId>,
-    /// Current term.
     pub term: u64,
-    /// The voters, of every constituent set.
+    /// The voters, including both sets during a joint configuration.
     pub voters: BTreeSet<NodeId>,
     /// Members that do not vote.
     pub learners: BTreeSet<NodeId>,
-    /// There is a leader that has the quorum behind it. The leader knows by acknowledgements, all others by what it says with each message.
+    /// A leader has a quorum. The leader knows from acknowledgements, and tells the others in each
+    /// message.
     pub quorum: bool,
     /// Last applied log index.
     pub applied: u64,
-    /// The state read from disk is complete up to the committed index of the last stop: it may be acted upon.
+    /// The state has been restored up to the last stored commit index, so it is safe to act on.
     pub loaded: bool,
-    /// This node is no member any more: why, and what to do. It stays so.
+    /// Set permanently once this node is no longer a member, with the reason and the next step.
     pub refused: Option<String>,
-    /// This node and all members that answer it do not trust each other's certificates: the reason of one of them.
+    /// Set while TLS fails with every reachable member, with one of the errors.
     pub untrusted: Option<String>,
 }

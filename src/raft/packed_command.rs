@@ -1,5 +1,5 @@
-//! A command as the log holds it: packed once, by who proposes it, and unpacked where it is applied. What lies between, openraft above all, carries bytes
-//! that cost nothing to copy, however many servers a rule set has.
+//! A command as stored in the log. It is packed once by the proposer and unpacked when applied, so
+//! openraft handles only bytes that are cheap to clone.
 
 use crate::{
     base::shared::Shared,
@@ -11,22 +11,19 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use std::fmt;
 
-/// Longest command, compressed: a rule set of as many services and servers as there may be.
+/// Size limit of a compressed command: enough for the largest configuration.
 pub const MAX_CHANGE_BYTES: usize = 16 << 20;
 
 /// A [`Command`], encoded and compressed.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PackedCommand {
     bytes: Shared<ByteBuf>,
-    /// Where and when it was given; the leader says so when it takes it.
+    /// The node and time of the proposal, set by the leader.
     origin: Option<Origin>,
 }
 
 impl PackedCommand {
-    /// Packs a command at level 1.
-    ///
-    /// # Errors
-    /// It is longer than [`MAX_CHANGE_BYTES`].
+    /// Packs a command at level 1. Fails above [`MAX_CHANGE_BYTES`].
     pub fn of(command: &Command) -> Result<Self, CodecError> {
         Self::at(command, Level::FIRST)
     }
@@ -45,31 +42,27 @@ impl PackedCommand {
         packed::level_of(&self.bytes)
     }
 
-    /// The same, with where and when it was given.
     pub fn given(self, origin: Origin) -> Self {
         Self { origin: Some(origin), ..self }
     }
 
-    /// Where and when it was given; `None` before a leader has taken it.
+    /// `None` until a leader has accepted the command.
     pub fn origin(&self) -> Option<&Origin> {
         self.origin.as_ref()
     }
 
-    /// The command.
-    ///
-    /// # Errors
-    /// The bytes are none that this version knows.
+    /// Unpacks the command. Fails if this version cannot decode it.
     pub fn command(&self) -> Result<Command, CodecError> {
         packed::unpack(&self.bytes, MAX_CHANGE_BYTES)
     }
 
-    /// Its length.
+    /// The packed size.
     pub fn bytes(&self) -> usize {
         self.bytes.len()
     }
 }
 
-/// It may hold a key, so that only its length is told.
+/// Shows only the length, because the command may contain a key.
 impl fmt::Display for PackedCommand {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "command of {} bytes", self.bytes())
@@ -90,9 +83,9 @@ mod tests {
         rules::fixture::{name, server, web},
     };
 
-    /// A part of the largest rule set, since a build without optimisation takes long for all of it.
+    /// Uses a fraction of the largest configuration, to keep unoptimised builds fast.
     #[test]
-    fn a_large_rule_set_is_short_in_the_log_and_comes_back() {
+    fn large_configuration_compresses_and_round_trips() {
         const PART: usize = 32;
         let mut rules = web();
         let like = Service::clone(&rules.services[&name("http")]);

@@ -1,9 +1,13 @@
-//! Which changes a member may have committed by asking the leader. Pure.
+//! Authorises the changes that members propose to the leader.
 
 use crate::{model::NodeRecord, peers::is_plausible, rules::Command};
 
-/// Whether another node may have `change` committed by asking the leader. A member may propose changes about itself; a director also changes
-/// of rules and of security state. Members do not propose verdicts, founding and admission: a leader decides these from what it has verified.
+/// True if `peer` may propose `change`.
+///
+/// Any member may propose changes about itself. Only directors may change the configuration, other
+/// members or keys, because real servers run the applications and are the likeliest to be
+/// compromised. Verdicts, founding and admission are never proposed: the leader decides them from
+/// what it has verified.
 pub fn may_propose(peer: &NodeRecord, director: bool, change: &Command) -> bool {
     match change {
         Command::NodeLeft(name) | Command::NodeMaintenance { name, .. } => director || *name == peer.name,
@@ -42,7 +46,7 @@ mod tests {
     }
 
     #[test]
-    fn members_change_what_is_theirs_and_directors_the_rules() {
+    fn members_change_themselves_and_directors_anything() {
         let state = cluster();
         let (d1, r1) = (&state.nodes[&name("d1")], &state.nodes[&name("r1")]);
         let rules = Command::Apply { base_revision: None, rules: RuleSet::default().into() };
@@ -70,7 +74,7 @@ mod tests {
             assert_eq!(may_propose(d1, true, &change), by_director, "a director: {change}");
             assert_eq!(may_propose(r1, false, &change), by_server, "a real server: {change}");
             let own = matches!(&change, Command::NodeLeft(name) | Command::NodeMaintenance { name, .. } if *name == d1.name);
-            assert_eq!(may_propose(d1, false, &change), own, "a director whose certificate does not say so: {change}");
+            assert_eq!(may_propose(d1, false, &change), own, "a director whose certificate lacks the role: {change}");
         }
         let moved = Joining { keeps_id: true, ..joining("r1", 77, Role::RealServer) };
         let moved = Joining { key: r1.key, ..moved };

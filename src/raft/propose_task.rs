@@ -1,4 +1,4 @@
-//! Gets a change committed: here when this node leads, else at the leader, and again when the leader is lost meanwhile.
+//! Commits a change, locally or through the leader, and retries if the leader changes.
 
 use super::{
     fault::RaftFault,
@@ -22,41 +22,39 @@ use openraft::{
 use std::{net::SocketAddr, time::Duration};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-/// How long a leader tries to commit one proposal before it answers that it does not know.
+/// How long a leader waits for a commit before reporting the outcome as unknown.
 const COMMIT_DEADLINE: Duration = Duration::from_secs(3);
 
-/// Why a change was not made.
 #[derive(Debug, thiserror::Error)]
 pub enum ProposeError {
-    /// The replicated state refuses the change: its entry was committed and changed nothing.
+    /// The entry was committed, but the state machine rejected it.
     #[error(transparent)]
     Refused(#[from] CommandRefusal),
-    /// It is too long for the log.
     #[error("the change is too long for the log")]
     TooLong(#[source] CodecError),
-    /// It uses a key that the cluster's level does not have.
+    /// The change uses a key above the cluster's level.
     #[error("{0}: {FINISH_FIRST}")]
     NeedsLevel(CodecError),
-    /// No leader took the change. Nothing was changed.
-    #[error("no leader with a majority took the change within {within:?}: {why}")]
+    /// No leader accepted the change. Nothing was changed.
+    #[error("no leader with a majority accepted the change within {within:?}: {why}")]
     NoLeader {
-        /// How long it was tried.
         within: Duration,
-        /// The last obstacle.
+        /// The last error.
         why: String,
     },
-    /// A leader took it and was lost. It may have been made, or may yet be: look before doing it again.
+    /// The leader was lost after accepting the change. It may still be committed, so check before
+    /// retrying.
     #[error("it is not known whether the change was made: {why}")]
     Unknown {
-        /// The last obstacle.
+        /// The last error.
         why: String,
     },
-    /// This node may not make this change. Nothing was changed.
+    /// This node is not permitted to make the change. Nothing was changed.
     #[error("{0}")]
     Forbidden(String),
     /// The change is committed, but this node has not applied it yet.
     #[error(
-        "the change is committed, but has not reached this node yet, which shows the cluster as it was: `lvs-agent status` says whether this node hears a leader"
+        "the change is committed, but has not reached this node yet, which still shows the old state: check `lvs-agent status` for a reachable leader"
     )]
     NotSeen,
     /// This node's own Raft has stopped.
@@ -73,40 +71,39 @@ impl From<CodecError> for ProposeError {
     }
 }
 
-/// How long a leader may take to confirm that it leads, and to apply the committed entries.
+/// Timeout for confirming leadership and applying the committed entries.
 const LEAD_DEADLINE: Duration = Duration::from_secs(3);
-/// Why this node cannot decide as the leader.
+/// The reason why this node cannot act as the leader.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum NotLeading {
-    /// Another node leads, as far as is known.
+    /// It is not the leader. Holds the leader, if known.
     Other(Option<NodeId>),
-    /// This one leads, and no majority answers: why.
+    /// It is the leader, but no majority responds.
     NoQuorum(String),
 }
 
-/// A change that was made.
+/// A committed change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Committed {
-    /// Nodes that have applied the log so far show it.
+    /// Its log index.
     pub index: u64,
-    /// The rules' revision with it.
+    /// The configuration revision after it.
     pub revision: u64,
-    /// It changed the rules.
+    /// It changed the configuration.
     pub changed: bool,
 }
 
 /// The result of one attempt.
 enum Attempt {
     Done(AppliedEntry),
-    /// It was certainly not written.
+    /// Certainly not written.
     NotTaken(String),
-    /// It may have been.
+    /// Possibly written.
     Doubtful(String),
-    /// It never will be.
     Forbidden(String),
 }
 
-/// Whether a refusal says that a change had been made before, as the first of two attempts makes it.
+/// True if the refusal shows that an earlier attempt had already made the change.
 fn is_made(change: &SecurityChange, refusal: &SecurityRefusal) -> bool {
     use {SecurityChange as Change, SecurityRefusal as Says};
     matches!(
@@ -126,10 +123,11 @@ fn committed(applied: AppliedEntry) -> Result<Committed, ProposeError> {
 }
 
 impl RaftNode {
-    /// As [`RaftNode::propose`], and returns when this node shows the change too: it is in [`RaftNode::state`]. Whoever asks this node next sees it.
+    /// Like [`RaftNode::propose`], but also waits until this node has applied the change, so that
+    /// its next reader sees it.
     ///
     /// # Errors
-    /// As [`RaftNode::propose`]; [`ProposeError::NotSeen`] when it has not come here after `within`.
+    /// As [`RaftNode::propose`], and [`ProposeError::NotSeen`] if it is not applied here in time.
     pub async fn propose_and_see(&self, change: Command, within: Duration) -> Result<Committed, ProposeError> {
         let until = Instant::now() + within;
         let committed = self.propose(change, within).await?;
@@ -137,24 +135,24 @@ impl RaftNode {
         Ok(committed)
     }
 
-    /// Waits until this node's state shows the log up to `index`.
+    /// Waits until this node has applied the log up to `index`.
     pub(crate) async fn see(&self, index: u64, until: Instant) -> Result<(), ProposeError> {
         let mut view = self.view();
-        // The state is published before the view that goes with it.
+        // The state is published before the matching view.
         match timeout_at(until, view.wait_for(|view| view.applied >= index)).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) | Err(_) => Err(ProposeError::NotSeen),
         }
     }
 
-    /// Gets `change` committed, by whoever leads, and gives what applying it gave. Tries again until `within` has passed. This node may not have
-    /// applied it yet.
+    /// Commits `change` through the current leader, retrying until `within` has passed. This node
+    /// may not have applied it on return.
     ///
-    /// A retry after a lost leader may find the first attempt committed. Every change is harmless when it is applied twice, and the answer to the
-    /// second attempt is corrected here.
+    /// A retry after losing the leader may find the first attempt committed. Every change is
+    /// idempotent, and the second attempt's result is corrected here.
     ///
     /// # Errors
-    /// The change was refused, or no leader decided.
+    /// The change was rejected, or no leader decided in time.
     pub async fn propose(&self, change: Command, within: Duration) -> Result<Committed, ProposeError> {
         let packed = PackedCommand::at(&change, self.directory().level())?;
         let until = Instant::now() + within;
@@ -170,7 +168,7 @@ impl RaftNode {
                 Ok(Attempt::NotTaken(reason)) => why = reason,
                 Ok(Attempt::Doubtful(reason)) => doubt = Some(reason),
                 Ok(Attempt::Forbidden(reason)) => return Err(ProposeError::Forbidden(reason)),
-                Err(_) => doubt = Some("no answer in time".to_owned()),
+                Err(_) => doubt = Some("timed out".to_owned()),
             }
             if let Some(fault) = self.fault() {
                 return Err(ProposeError::Stopped(fault));
@@ -181,7 +179,7 @@ impl RaftNode {
     }
 
     async fn attempt(&self, change: &Command, packed: &PackedCommand) -> Attempt {
-        let replaced = |leader| Attempt::Doubtful(format!("another node leads in the place of {leader}"));
+        let replaced = |leader| Attempt::Doubtful(format!("{leader} was replaced as leader"));
         match self.unless_replaced(self.id(), self.propose_here(change.clone(), self.name())).await {
             None => replaced(self.id()),
             Some(Proposed::Done(applied)) => Attempt::Done(applied),
@@ -194,11 +192,11 @@ impl RaftNode {
         }
     }
 
-    /// What comes of an attempt with that leader; `None` as soon as this node hears of a later one, whose majority the attempt will not get.
+    /// Runs an attempt, or returns `None` as soon as another leader is elected in a later term.
     async fn unless_replaced<T>(&self, leader: NodeId, attempt: impl Future<Output = T>) -> Option<T> {
         let mut view = self.view();
         let term = view.borrow().term;
-        // Cancel-safe: a change that is abandoned may be made or not, and is doubtful.
+        // Cancel-safe: an abandoned attempt is reported as possibly written.
         tokio::select! {
             biased;
             result = attempt => Some(result),
@@ -217,7 +215,7 @@ impl RaftNode {
             .await
         {
             Ok(Proposed::Done(applied)) => Attempt::Done(applied),
-            Ok(Proposed::NotLeader { .. }) => Attempt::NotTaken(format!("{leader} does not lead any more")),
+            Ok(Proposed::NotLeader { .. }) => Attempt::NotTaken(format!("{leader} is no longer the leader")),
             Ok(Proposed::Unknown(why)) | Err(CallError::Failed { why, .. }) => Attempt::Doubtful(why),
             Ok(Proposed::Forbidden(why)) => Attempt::Forbidden(why),
             Err(error) if error.is_unheard() => Attempt::NotTaken(error.to_string()),
@@ -225,7 +223,7 @@ impl RaftNode {
         }
     }
 
-    /// Commits `change`, which was given on the node `by`, if this node leads.
+    /// Commits `change`, proposed by node `by`, if this node is the leader.
     pub(crate) async fn propose_here(&self, change: Command, by: &NodeName) -> Proposed {
         let now = BootClock.unix_now();
         let change = change.by_clock(now.as_secs());
@@ -240,11 +238,11 @@ impl RaftNode {
                 Proposed::NotLeader { leader: forward.leader_id.map(NodeId).filter(|leader| *leader != self.id()) }
             }
             Ok(Err(error)) => Proposed::Unknown(error.to_string()),
-            Err(_) => Proposed::Unknown(format!("{} leads, but no majority stored the change within {within:?}", self.id())),
+            Err(_) => Proposed::Unknown(format!("{} is the leader, but no majority stored the change within {within:?}", self.id())),
         }
     }
 
-    /// Corrects the answer to a second attempt when the first one may have been committed.
+    /// Corrects a retry's result when the first attempt may have been committed.
     async fn settle(&self, change: &Command, applied: AppliedEntry, before: u64, until: Instant) -> AppliedEntry {
         let made = match (change, &applied.result) {
             (Command::Apply { .. } | Command::Edit { .. }, Ok(_)) => true,
@@ -265,7 +263,8 @@ impl RaftNode {
         if made { AppliedEntry { changed: applied.revision != before, result: Ok(None), ..applied } } else { applied }
     }
 
-    /// The Raft address of a node of the newest membership. The directory learns of a move first.
+    /// The address of a node in the newest membership, preferring the directory, which learns of
+    /// moves first.
     pub(crate) fn address_of(&self, id: NodeId) -> Option<SocketAddr> {
         let metrics = self.raft().metrics();
         let metrics = metrics.borrow_watched();
@@ -273,10 +272,8 @@ impl RaftNode {
         Some(self.directory().address_of(id).unwrap_or(node.addr))
     }
 
-    /// This node leads, and its state is no older than what was committed when this was asked.
-    ///
-    /// # Errors
-    /// Who leads, or that no majority answers.
+    /// Confirms that this node is the leader and has applied everything committed so far (a
+    /// linearizable read).
     pub(crate) async fn leads_and_knows(&self) -> Result<(), NotLeading> {
         let no_quorum = |why: String| Err(NotLeading::NoQuorum(why));
         match timeout(LEAD_DEADLINE, self.raft().ensure_linearizable(ReadPolicy::ReadIndex)).await {
@@ -286,7 +283,7 @@ impl RaftNode {
                 Err(NotLeading::Other(leader))
             }
             Ok(Err(error)) => no_quorum(error.to_string()),
-            Err(_) => no_quorum(format!("{} leads, but no majority answers", self.id())),
+            Err(_) => no_quorum(format!("{} is the leader, but no majority responds", self.id())),
         }
     }
 }

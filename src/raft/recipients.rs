@@ -1,4 +1,4 @@
-//! The recipients of a leader's next heartbeat.
+//! The recipients of the leader's next heartbeat.
 
 use crate::model::NodeId;
 use std::{
@@ -6,18 +6,17 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-/// The recipients. Clones share them: the heartbeat task sets them, each client for a peer looks them up.
+/// Set by the heartbeat task and read by each peer's client. Clones share state.
 #[derive(Clone, Debug, Default)]
 pub struct Recipients(Arc<Mutex<Option<BTreeSet<NodeId>>>>);
 
 impl Recipients {
-    /// From now on heartbeats go to these nodes only; `None`: to every node.
+    /// Restricts heartbeats to these nodes; `None` means all.
     pub fn set(&self, recipients: Option<BTreeSet<NodeId>>) {
-        *self.0.lock().expect("no holder of this lock panics") = recipients;
+        *self.0.lock().expect("the lock is not poisoned") = recipients;
     }
 
-    /// Whether a heartbeat goes to this node.
     pub fn has(&self, id: NodeId) -> bool {
-        self.0.lock().expect("no holder of this lock panics").as_ref().is_none_or(|recipients| recipients.contains(&id))
+        self.0.lock().expect("the lock is not poisoned").as_ref().is_none_or(|recipients| recipients.contains(&id))
     }
 }

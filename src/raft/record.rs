@@ -1,33 +1,29 @@
-//! The form of a value on disk: a checksum over its place and its bytes, so that a flipped bit or a swapped record is found.
+//! Checksummed records on disk. The checksum covers the key too, so it detects swapped records as
+//! well as flipped bits.
 
 use crate::link::codec::{self, CodecError};
 use ring::digest::{Context, SHA256};
 use serde::{Serialize, de::DeserializeOwned};
 
-/// Half of a SHA-256: no accident gets past it.
+/// Half a SHA-256, ample against accidents.
 const CHECKSUM_BYTES: usize = 16;
 
-/// The faults of a record.
 #[derive(Debug, thiserror::Error)]
 pub enum BadRecord {
-    /// The checksum does not fit place and content.
-    #[error("{place} does not fit its checksum")]
+    #[error("{place} has a bad checksum")]
     Checksum {
-        /// Where it stands.
         place: String,
     },
-    /// The checksum is right, but this version cannot decode the bytes.
-    #[error("{place} is not understood by this version")]
+    /// The checksum matches, but this version cannot decode the content.
+    #[error("{place} cannot be decoded by this version")]
     Content {
-        /// Where it stands.
         place: String,
-        /// Why.
         #[source]
         source: CodecError,
     },
 }
 
-/// The bytes to write for `value` at `place`. Its content is at most `limit` long.
+/// Encodes `value`, in at most `limit` bytes, for storage under a key.
 pub fn seal<T: Serialize>(place: &str, value: &T, limit: usize) -> Result<Vec<u8>, CodecError> {
     let content = codec::encode(value, limit)?;
     let mut record = checksum(place, &content).to_vec();
@@ -35,7 +31,7 @@ pub fn seal<T: Serialize>(place: &str, value: &T, limit: usize) -> Result<Vec<u8
     Ok(record)
 }
 
-/// The value that was written at `place`.
+/// Verifies and decodes the record stored under a key.
 pub fn open<T: DeserializeOwned>(place: &str, record: &[u8], limit: usize) -> Result<T, BadRecord> {
     let whole = record.split_at_checked(CHECKSUM_BYTES).filter(|(sum, content)| *sum == checksum(place, content));
     let Some((_, content)) = whole else { return Err(BadRecord::Checksum { place: place.to_owned() }) };
@@ -62,7 +58,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_flipped_bit_is_found(value: Vec<u16>, bit: prop::sample::Index) {
+        fn any_bit_flip_is_detected(value: Vec<u16>, bit: prop::sample::Index) {
             let mut record = seal("entry 7", &value, LIMIT).unwrap();
             prop_assert_eq!(&open::<Vec<u16>>("entry 7", &record, LIMIT).unwrap(), &value);
             let bit = bit.index(record.len() * 8);
@@ -72,16 +68,16 @@ mod tests {
     }
 
     #[test]
-    fn a_record_at_another_place_or_cut_short_is_refused() {
+    fn moved_or_truncated_record_is_rejected() {
         let record = seal("entry 7", &7_u64, LIMIT).unwrap();
         assert!(matches!(open::<u64>("entry 8", &record, LIMIT), Err(BadRecord::Checksum { .. })));
         for length in 0..record.len() {
-            assert!(open::<u64>("entry 7", &record[..length], LIMIT).is_err(), "{length} bytes were taken");
+            assert!(open::<u64>("entry 7", &record[..length], LIMIT).is_err(), "{length} bytes were accepted");
         }
     }
 
     #[test]
-    fn whole_bytes_of_another_kind_are_not_understood() {
+    fn wrong_type_is_a_content_error() {
         let record = seal("entry 7", &"text", LIMIT).unwrap();
         assert!(matches!(open::<u64>("entry 7", &record, LIMIT), Err(BadRecord::Content { .. })));
     }

@@ -1,4 +1,4 @@
-//! A state that takes the place of a node's whole log: for recovery, and for a replica that differs.
+//! Replaces a node's whole log with a snapshot, for recovery or for a diverged replica.
 
 use super::{
     io::{
@@ -23,28 +23,25 @@ use std::{
 
 /// A recovery raises term and index by at least this much.
 const RECOVERY_JUMP: u64 = 1_000_000;
-/// It also raises both to this many per second of Unix time. So a second recovery from the same
-/// backup, or from an older one, still ends above the first.
+/// It also raises both to at least this multiple of Unix time in seconds, so a second recovery from
+/// the same or an older backup still ends above the first.
 const PER_SECOND: u64 = 100;
-/// A director whose term is this far ahead has recovered the cluster; elections never get so far.
+/// A director whose term is this far ahead has recovered the cluster. Elections never jump so far.
 pub const RECOVERY_TERMS: u64 = 10 * PER_SECOND;
 
-/// How far a log has come.
+/// The term and index of the last applied entry.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 pub struct LogPosition {
-    /// The term of its last applied entry.
     pub term: u64,
-    /// That entry's index.
     pub index: u64,
 }
 
 impl LogPosition {
-    /// The position of an applied state.
     pub fn of(applied: &AppliedState) -> Self {
         applied.meta.last_log_id.map_or_else(Self::default, |id| Self { term: id.leader_id.term, index: id.index })
     }
 
-    /// A counter's value after a recovery: above anything that the former cluster can have reached.
+    /// A counter's value after a recovery: higher than the old cluster can have reached.
     pub fn beyond(known: u64, unix_now: Duration) -> u64 {
         known.saturating_add(RECOVERY_JUMP).max(unix_now.as_secs().saturating_mul(PER_SECOND))
     }
@@ -54,19 +51,19 @@ impl LogPosition {
 #[derive(Debug)]
 pub struct Replacement {
     pub(super) snapshot: StoredSnapshot,
-    /// The new log's vote is of this term at least.
+    /// Minimum term of the new log's vote.
     pub(super) term: u64,
 }
 
 impl Replacement {
-    /// A log in which `me` is the only voter, and which is ahead of every other log of the cluster.
-    /// The other members therefore take its snapshot, as any follower does that is far behind.
+    /// Builds a log in which `me` is the only voter, and which is ahead of every other log in the
+    /// cluster. The other members then install its snapshot, like any lagging follower.
     ///
     /// # Errors
     /// The state is too large for a snapshot.
     ///
     /// # Panics
-    /// `me` is no member of `state`.
+    /// If `me` is not a member in `state`.
     pub fn recovered(state: &ClusterState, me: NodeId, known: LogPosition, unix_now: Duration) -> Result<Self, CodecError> {
         let raised = |known| LogPosition::beyond(known, unix_now);
         let term = raised(known.term);
@@ -78,16 +75,13 @@ impl Replacement {
         Ok(Self { snapshot: StoredSnapshot { meta, data: state_machine::encode(state)? }, term: term.saturating_add(1) })
     }
 
-    /// Replaces the log of a node whose Raft is not running, atomically. The former log stays
-    /// beside it as [`files::REPLACED_RAFT_LOG`].
-    ///
-    /// # Errors
-    /// What the file system says; the former log is then still in place.
+    /// Atomically replaces the log while Raft is not running. The old log is kept as
+    /// [`files::REPLACED_RAFT_LOG`], and stays in place on error.
     pub fn install(&self, data_dir: &Path, cluster_id: &str, me: NodeId) -> Result<(), StoreError> {
         self.install_keeping(None, data_dir, &LogOwner::new(cluster_id, me.0))
     }
 
-    /// `vote` is the node's last vote, which it must not go back on.
+    /// `vote` is the node's last vote, which must not regress.
     pub(super) fn install_keeping(&self, vote: Option<Vote>, data_dir: &Path, owner: &LogOwner) -> Result<(), StoreError> {
         let path = data_dir.join(files::RAFT_LOG);
         let sealed = seal_snapshot(&self.snapshot)
@@ -115,7 +109,7 @@ mod tests {
     };
 
     #[test]
-    fn a_recovered_log_opens_ahead_of_the_old_one_which_is_kept() {
+    fn recovered_log_is_ahead_and_old_log_is_kept() {
         let (dir, state) = (Scratch::new(), ClusterState { level: Level::MAX, ..cluster() });
         let (me, path) = (state.nodes[&name("d1")].id, dir.path().join(files::RAFT_LOG));
         let owner = LogOwner::new(&state.cluster_id, me.0);

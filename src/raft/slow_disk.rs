@@ -1,16 +1,16 @@
-//! Measures the log's commits, and lets elections finish on a disk that is slower than they are. Pure.
+//! Measures commit latency, and lets elections complete on a slow disk.
 //!
-//! A voter must store its vote before it responds, and a candidate waits only `election_min` for
-//! the response. On a slow disk every round would fail. So a voter that sees a round fail stores a
-//! vote some terms ahead instead, and needs no write for the rounds below it. That is safe: after a
-//! crash the node refuses at least everything that its real vote would have made it refuse.
+//! A voter must store its vote before responding, and a candidate waits only `election_min`. On a
+//! slow disk every round would fail. A voter that sees a round fail therefore stores a vote several
+//! terms ahead, and needs no write for the rounds below it. This is safe: after a crash the node
+//! refuses at least everything that its real vote would have made it refuse.
 
 use super::types::Vote;
 use std::time::Duration;
 
 /// A commit that takes longer can cost an election round in the `fast` timing profile.
 const DELAYS_ELECTIONS: Duration = Duration::from_millis(50);
-/// `status` names a disk whose commits take longer.
+/// `status` reports a disk whose commits take longer.
 const REPORTED: Duration = Duration::from_millis(200);
 /// Election rounds that one write covers.
 const RESERVED_TERMS: u64 = 16;
@@ -47,7 +47,7 @@ impl SlowDisk {
         }
         let round_failed = !vote.committed && previous.is_some_and(|previous| !previous.committed);
         self.reserved_term = (round_failed && self.commits[0] > DELAYS_ELECTIONS).then(|| term.saturating_add(RESERVED_TERMS));
-        // No node has the number 0.
+        // No node has ID 0.
         Some(self.reserved_term.map_or(vote, |term| Vote::new(term, 0)))
     }
 

@@ -1,3 +1,3 @@
-//! The part of `gossip` that touches sockets.
+//! Socket I/O for gossip.
 
 pub mod transport;

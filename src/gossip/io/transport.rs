@@ -1,5 +1,7 @@
-//! chitchat's messages over UDP, each sealed by `link::datagram`: a short one in one datagram, a longer one in a few. What is longer still goes over the
-//! members' TLS connections, by way of a [`Mailbox`]; for no datagram is ever cut into fragments, which many networks drop.
+//! chitchat's transport: encrypted UDP, with TLS for long messages.
+//!
+//! A message takes one datagram or is split into a few. Longer ones go over the members' TLS
+//! connections, because many networks drop IP fragments.
 
 use crate::{
     clock::{BootClock, BootInstant, Clock},
@@ -33,68 +35,68 @@ use tokio::{
     sync::{Notify, mpsc},
 };
 
-/// How long receiving rests after the kernel was short of memory, so that a lasting shortage is not a busy loop.
+/// Pause after `ENOMEM`, so that a lasting memory shortage does not cause a busy loop.
 const REST: Duration = Duration::from_millis(20);
 
-/// What went wrong with datagrams that the seal did not refuse.
+/// Counts of messages lost for reasons other than decryption.
 #[derive(Debug, Default)]
 pub struct Losses {
-    /// Not sent: the kernel refused.
+    /// Could not be sent.
     pub unsent: AtomicU64,
-    /// Genuine, and still nothing that an honest node says.
+    /// Authentic but invalid.
     pub garbled: AtomicU64,
-    /// Taken, but not all that was said of others.
+    /// Accepted after some claims about other nodes were removed.
     pub doubted: AtomicU64,
 }
 
-/// Makes the sockets that chitchat speaks through. What is not a member's never reaches chitchat; [`Seal::rejections`] counts it. What a seal
-/// answers by itself is answered here. What a member says that no honest one would does not reach chitchat either.
+/// Opens chitchat's socket. Only authenticated and validated messages from members reach chitchat.
+/// Session notices are answered here.
 #[derive(Clone, Debug)]
 pub struct SealedUdp {
     seal: Seal,
     validation: Arc<Mutex<Validation>>,
-    /// Time between two rounds of gossip.
+    /// Time between gossip rounds.
     interval: Duration,
     overtaken: Arc<Notify>,
     losses: Arc<Losses>,
     post: Arc<Post>,
 }
 
-/// The way of messages that are too long for datagrams, where there is one.
+/// The optional path for messages that are too long for datagrams.
 #[derive(Debug, Default)]
 struct Post {
-    /// This start of the agent.
+    /// This agent's session.
     session: u64,
     out: Option<mpsc::Sender<Parcel>>,
-    /// Until there is a socket, which then has it.
+    /// Moved into the socket when it is opened.
     inbox: Mutex<Option<mpsc::Receiver<Delivery>>>,
 }
 
 impl SealedUdp {
-    /// Speaks with `seal`, believes by `validation`. Rounds are an `interval` apart.
+    /// `interval` is the time between gossip rounds.
     pub fn new(seal: Seal, validation: Validation, interval: Duration) -> Self {
         let (overtaken, losses, post) = Default::default();
         Self { seal, validation: Arc::new(Mutex::new(validation)), interval, overtaken, losses, post }
     }
 
-    /// Has another way for what is too long for datagrams. `session` is this start of the agent.
+    /// Enables bulk messages. `session` is this agent's session.
     #[must_use]
     pub fn with_mailbox(self, session: u64, Mailbox { out, inbox }: Mailbox) -> Self {
         let post = Post { session, out: Some(out), inbox: Mutex::new(Some(inbox)) };
         Self { post: Arc::new(post), ..self }
     }
 
-    /// What is believed. Not to be held over an await: nothing is received meanwhile.
+    /// Locks the validator. Do not hold it across an await: it blocks receiving.
     pub fn validation(&self) -> MutexGuard<'_, Validation> {
-        self.validation.lock().expect("no holder of this lock panics")
+        self.validation.lock().expect("the lock is not poisoned")
     }
 
-    /// Somebody thinks that this node has counted further than it has: [`Validation::overtaken`] says how far. Cancel-safe.
+    /// Resolves when a peer reports a higher version or heartbeat for this node than the node
+    /// itself has. Cancel-safe.
     pub async fn overtaken(&self) {
         self.overtaken.notified().await;
     }
 
-    /// What was lost so far.
     pub fn losses(&self) -> &Losses {
         &self.losses
     }
@@ -103,12 +105,12 @@ impl SealedUdp {
 #[async_trait::async_trait]
 impl Transport for SealedUdp {
     async fn open(&self, listen: SocketAddr) -> anyhow::Result<Box<dyn Socket>> {
-        // Of what it sends nobody waits until there is room: each datagram that has left would wake this task.
-        // SAFETY: a socket has the same descriptor for as long as it lives, and lives in what is made here.
+        // Register for reads only; otherwise every sent datagram would wake this task.
+        // SAFETY: the `AsyncFd` owns the socket, whose descriptor stays the same for its lifetime.
         let socket = unsafe { AsyncFd::register_with_interest(udp::bind(listen)?, Interest::READABLE) }?;
-        // One byte more than is allowed, so that a datagram that was cut has the wrong length and is refused.
+        // One extra byte, so that an oversized datagram is rejected instead of silently truncated.
         let buffer = vec![0; MAX_DATAGRAM_BYTES + 1].into_boxed_slice();
-        let inbox = self.post.inbox.lock().expect("no holder of this lock panics").take();
+        let inbox = self.post.inbox.lock().expect("the lock is not poisoned").take();
         let (body, refusals, assembly, in_parts) = Default::default();
         let pace = Pace::new(self.interval);
         Ok(Box::new(SealedSocket { socket, transport: self.clone(), buffer, body, pace, refusals, assembly, in_parts, inbox }))
@@ -123,17 +125,16 @@ struct SealedSocket {
     pace: Pace,
     refusals: Refusals,
     assembly: Assembly,
-    /// Messages sent in parts so far.
+    /// Number of multi-part messages sent.
     in_parts: u32,
     inbox: Option<mpsc::Receiver<Delivery>>,
 }
 
-/// What came of sending.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Sent {
-    /// It is on its way, or lost as the network loses.
+    /// Sent, or dropped as the network might have dropped it.
     Gone,
-    /// The interface is too narrow for it.
+    /// Too large for datagrams, or for the interface's MTU.
     TooWide,
 }
 
@@ -145,7 +146,7 @@ impl SealedSocket {
         if error.raw_os_error() == Some(rustix::io::Errno::MSGSIZE.raw_os_error()) { Sent::TooWide } else { Sent::Gone }
     }
 
-    /// Now or not at all: what a full buffer loses the network might have lost.
+    /// Sends without waiting. A full buffer counts as packet loss.
     fn send_sealed(&self, to: SocketAddr, body: &[u8]) -> Sent {
         match self.transport.seal.seal(to, body) {
             Ok(datagram) => self.lost_if(self.socket.get_ref().send_to(&datagram, to), to),
@@ -156,7 +157,7 @@ impl SealedSocket {
         }
     }
 
-    /// By datagrams, as far as the message and the interface allow.
+    /// Sends a message as one datagram or in parts.
     fn send_by_datagrams(&mut self, to: SocketAddr, body: &[u8]) -> Sent {
         if body.len() <= MAX_BODY_BYTES {
             return self.send_sealed(to, body);
@@ -171,22 +172,23 @@ impl SealedSocket {
         Sent::Gone
     }
 
-    /// By the other way, if there is one and it has room.
+    /// Queues a bulk message, or drops it if there is no queue or no space.
     fn post(&self, to: SocketAddr, body: Vec<u8>) {
         let Post { session, out, .. } = &*self.transport.post;
         let member = self.transport.validation().member_at(to);
         let parcel = member.map(|member| Parcel { member, session: *session, body });
         if parcel.zip(out.as_ref()).is_none_or(|(parcel, out)| out.try_send(parcel).is_err()) {
             self.transport.losses.unsent.fetch_add(1, Ordering::Relaxed);
-            tracing::debug!(%to, "gossip is too long for datagrams, and there is no other way now");
+            tracing::debug!(%to, "dropped gossip that is too long for datagrams: the bulk queue is unavailable");
         }
     }
 
-    /// What came by the other way. Whose it is TLS says; an earlier start's last words are as late as a datagram's would be.
+    /// Validates a bulk message, whose sender TLS has authenticated. Old sessions are rejected, as
+    /// for datagrams.
     fn unpack(&mut self, Parcel { member, session, body }: &Parcel, now: BootInstant) -> Option<(SocketAddr, ChitchatMessage)> {
         let from = self.transport.validation().address_of(*member)?;
         if self.transport.seal.session_of(*member).is_none_or(|latest| *session < latest) {
-            tracing::debug!(node = %member, "gossip of an earlier start of a node came late");
+            tracing::debug!(node = %member, "dropped gossip from an old session");
             return None;
         }
         let by = Voice { node: *member, session: *session, now };
@@ -194,7 +196,7 @@ impl SealedSocket {
         Some((from, self.weigh(by, from, heard)?))
     }
 
-    /// What a body says that came in a datagram: itself, or as the last part of a longer one.
+    /// Reassembles and validates a datagram's body. Returns `None` while parts are missing.
     fn read(&mut self, by: Voice, body: &[u8]) -> Result<Option<Heard>, Refusal> {
         if !parts::is_part(body) {
             return self.hear(by, body).map(Some);
@@ -203,7 +205,7 @@ impl SealedSocket {
         whole.map(|whole| self.hear(by, &whole)).transpose()
     }
 
-    /// What a datagram says to chitchat, if it says anything. Nothing in it waits, so there is nothing to cancel.
+    /// Decrypts a datagram and returns the message for chitchat, if it completes one.
     fn open(&mut self, from: SocketAddr, datagram: &mut [u8], now: BootInstant) -> Option<ChitchatMessage> {
         let seal = self.transport.seal.clone();
         match seal.open(from, datagram, now) {
@@ -224,7 +226,7 @@ impl SealedSocket {
         }
     }
 
-    /// What a whole message of a member says.
+    /// Validates a member's complete message.
     fn hear(&self, by: Voice, body: &[u8]) -> Result<Heard, Refusal> {
         let mut validation = self.transport.validation();
         let heard = validation.hear(by, body);
@@ -234,7 +236,8 @@ impl SealedSocket {
         heard
     }
 
-    /// What chitchat may have of it. LocalState in the log once a minute for each reason; the rest is counted.
+    /// Counts and logs validation errors, and returns the accepted message. Warns once a minute per
+    /// reason.
     fn weigh(&mut self, by: Voice, from: SocketAddr, heard: Result<Heard, Refusal>) -> Option<ChitchatMessage> {
         let losses = &self.transport.losses;
         match heard {
@@ -243,9 +246,9 @@ impl SealedSocket {
                 for why in doubts {
                     match self.refusals.count(why, by.now) {
                         Some(count) => {
-                            tracing::warn!(node = %by.node, %from, %why, count, "a part of a member's gossip is not believed")
+                            tracing::warn!(node = %by.node, %from, %why, count, "ignored part of a member's gossip")
                         }
-                        None => tracing::debug!(node = %by.node, %from, %why, "a part of a member's gossip is not believed"),
+                        None => tracing::debug!(node = %by.node, %from, %why, "ignored part of a member's gossip"),
                     }
                 }
                 Some(message)
@@ -254,9 +257,9 @@ impl SealedSocket {
                 losses.garbled.fetch_add(1, Ordering::Relaxed);
                 match self.refusals.count(why, by.now) {
                     Some(count) => {
-                        tracing::warn!(node = %by.node, %from, %why, count, "a member's gossip is refused: no honest agent of this version sends it")
+                        tracing::warn!(node = %by.node, %from, %why, count, "rejected a member's gossip: a correct agent of this version would not send it")
                     }
-                    None => tracing::debug!(node = %by.node, %from, %why, "a member's gossip is refused"),
+                    None => tracing::debug!(node = %by.node, %from, %why, "rejected a member's gossip"),
                 }
                 None
             }
@@ -264,7 +267,7 @@ impl SealedSocket {
     }
 }
 
-/// One line a minute for each reason; the rest is counted.
+/// Warns once a minute per reason.
 fn log_refused(seal: &Seal, why: Rejected, from: SocketAddr, now: BootInstant) {
     match seal.line_due(why, now) {
         Some(count) => tracing::warn!(%why, %from, count, "gossip datagram refused"),
@@ -274,7 +277,7 @@ fn log_refused(seal: &Seal, why: Rejected, from: SocketAddr, now: BootInstant) {
 
 #[async_trait::async_trait]
 impl Socket for SealedSocket {
-    /// Never an error: a peer that cannot be reached now is no reason to stop gossiping with the others.
+    /// Never fails: one unreachable peer must not stop gossip with the others.
     async fn send(&mut self, to: SocketAddr, message: ChitchatMessage) -> anyhow::Result<()> {
         let mut body = std::mem::take(&mut self.body);
         body.clear();
@@ -289,7 +292,7 @@ impl Socket for SealedSocket {
         Ok(())
     }
 
-    /// Cancel-safe: a datagram or a parcel is taken in the same step in which it is returned.
+    /// Cancel-safe: there is no await between receiving a message and returning it.
     async fn recv(&mut self) -> anyhow::Result<(SocketAddr, ChitchatMessage)> {
         loop {
             let received = tokio::select! {
@@ -319,7 +322,7 @@ impl Socket for SealedSocket {
     }
 }
 
-/// The next parcel; without an end if there will be none.
+/// The next bulk message. Pends forever if the queue is closed or absent.
 async fn next(inbox: &mut Option<mpsc::Receiver<Delivery>>) -> Delivery {
     if let Some(parcels) = inbox {
         match parcels.recv().await {

@@ -13,7 +13,7 @@ pub(super) fn entries(conditions: &[Condition]) -> impl Iterator<Item = (String,
     let mut by_severity: Vec<&Condition> = conditions.iter().collect();
     by_severity.sort_by_key(|condition| Reverse(condition.severity));
     by_severity.into_iter().take(MAX_CONDITIONS).enumerate().map(|(index, condition)| {
-        let json = serde_json::to_string(&bounded(condition.clone())).expect("a condition is strings and a number");
+        let json = serde_json::to_string(&bounded(condition.clone())).expect("a condition is serialisable");
         (format!("cond/{index:02}"), json)
     })
 }

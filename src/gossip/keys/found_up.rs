@@ -1,26 +1,27 @@
-//! What a node finds up and says no more of, as entries: `up` names the numbering, and each `up/BLOCK` has the bits of so many targets.
+//! The bitmap of healthy servers as gossip keys: `up` identifies the target index, and each
+//! `up/BLOCK` holds one block of bits.
 
 use crate::verdict::{BLOCK_BITS, FoundUp};
 use data_encoding::BASE64_NOPAD;
 
-/// The entries. None where there are no bits.
+/// Yields nothing for an empty bitmap.
 pub(super) fn entries(found_up: &FoundUp) -> impl Iterator<Item = (String, String)> {
     let numbering = (found_up.numbering != 0).then(|| ("up".to_owned(), format!("{:016x}", found_up.numbering)));
     let blocks = found_up.blocks.iter().map(|(block, bits)| (format!("up/{block}"), BASE64_NOPAD.encode(bits)));
     numbering.into_iter().chain(blocks)
 }
 
-/// The value of `up`.
+/// Parses the value of `up`.
 pub(super) fn read_numbering(value: &str) -> Option<u64> {
     u64::from_str_radix(value, 16).ok()
 }
 
-/// The value of a block.
+/// Parses the value of `up/BLOCK`.
 pub(super) fn read_block(value: &str) -> Option<Vec<u8>> {
     BASE64_NOPAD.decode(value.as_bytes()).ok().filter(|bits| bits.len() == BLOCK_BITS / 8)
 }
 
-/// Any, also such as no node has.
+/// Generates arbitrary bitmaps, including inconsistent ones.
 #[cfg(test)]
 pub(super) fn some() -> impl proptest::strategy::Strategy<Value = FoundUp> {
     use proptest::prelude::*;
@@ -42,7 +43,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     #[test]
-    fn as_many_servers_as_a_cluster_may_have_take_three_kilobytes_while_they_are_up() {
+    fn maximum_healthy_servers_take_three_kilobytes() {
         let mut rules = web();
         let servers = (0..MAX_CHECKED).map(|n| RealServer { name: name(&format!("s{n}")), ..server(9) });
         service(&mut rules).servers = servers.map(|server| (server.name.clone(), server)).collect();
@@ -60,7 +61,7 @@ mod tests {
         assert_eq!((words, bits), (0, MAX_CHECKED));
         let bytes: usize = at_rest.iter().map(|(key, value)| key.len() + value.len()).sum();
         assert!(bytes < 3000, "{bytes} bytes");
-        // One that fails takes a word, and one block is told again.
+        // A failing server adds one full record and changes one block.
         let (words, bits, now) = told(Some(77));
         assert_eq!((words, bits), (1, MAX_CHECKED - 1));
         assert_eq!(now.iter().filter(|(key, value)| at_rest.get(*key) != Some(*value)).count(), 1);

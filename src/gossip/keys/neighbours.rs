@@ -1,9 +1,9 @@
-//! How a node's report of its LANs is written as gossip keys and values, and read again.
+//! A node's neighbour report as the gossip keys `lan/`, `arp/` and `stale/`.
 
 use crate::model::{IpPrefix, Lan, Mac, NeighbourReport};
 use std::{collections::BTreeSet, fmt::Display, net::IpAddr};
 
-/// As much of it as is told.
+/// Encodes the report, truncated to the publishable size.
 pub(super) fn entries(report: &NeighbourReport) -> impl Iterator<Item = (String, String)> {
     let NeighbourReport { lans, answers, stale } = report.told();
     let lans = lans.into_iter().map(|(interface, Lan { mac, networks })| {
@@ -19,7 +19,7 @@ fn spaced<T: Display>(all: &BTreeSet<T>) -> String {
     all.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
 }
 
-/// Takes an entry in; `None`: it is not understood, or more than a node tells.
+/// Adds an entry to the report. Returns `None` if it is invalid or exceeds the limits.
 pub(super) fn read_entry(report: &mut NeighbourReport, kind: &str, of: &str, value: &str) -> Option<()> {
     let mut words = value.split_ascii_whitespace();
     match kind {
@@ -37,14 +37,14 @@ pub(super) fn read_entry(report: &mut NeighbourReport, kind: &str, of: &str, val
         }
         _ => return None,
     }
-    // What is left is what a node may tell.
+    // Apply the sender's limits on the receiving side too.
     let told = report.told();
     let is_told = told == *report;
     *report = told;
     is_told.then_some(())
 }
 
-/// Only as it is written here: an address has one key.
+/// Accepts only the canonical form, so that each address has one key.
 fn address(text: &str) -> Option<IpAddr> {
     text.parse().ok().filter(|address: &IpAddr| address.to_string() == text)
 }
@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn a_report_is_read_as_it_was_written() {
+    fn report_round_trips() {
         let (one, other) = (Mac([2, 0, 10, 0, 0, 11]), Mac([2, 0, 10, 0, 0, 12]));
         let (vip, v6) = (|n| IpAddr::from([10, 0, 0, n]), |text: &str| text.parse::<IpAddr>().unwrap());
         let networks = ["10.0.0.0/24", "192.0.2.0/25", "2001:db8::/64"].map(|text| text.parse().unwrap()).into();
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_understood_or_too_much_is_left_out() {
+    fn invalid_or_excess_entries_are_skipped() {
         for (key, value) in [
             ("lan/eth0", ""),
             ("lan/eth0", "02:00:0a:00:00 10.0.0.0/24"),

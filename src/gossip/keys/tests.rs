@@ -69,7 +69,7 @@ fn read_all(entries: &BTreeMap<String, String>) -> Heard {
 
 proptest! {
     #[test]
-    fn a_word_is_heard_as_it_was_said(word in some_word()) {
+    fn node_state_round_trips(word in some_word()) {
         let (entries, too_long) = entries(&word);
         prop_assert!(too_long.is_empty());
         let NodeState { facts, observations, found_up, in_place, holding, obstacles, less_fit, moved_off, network, neighbours, vip_probes, conditions, revision, informed } = word;
@@ -79,7 +79,7 @@ proptest! {
     }
 
     #[test]
-    fn junk_is_left_out_and_named(key in "[a-z/]{0,12}|obs/[a-z]/[a-z]|place/[a-z]|hold/[a-z]|fit/[a-z]|rev|net|facts", value in "\\PC{0,40}") {
+    fn junk_is_skipped_and_reported(key in "[a-z/]{0,12}|obs/[a-z]/[a-z]|place/[a-z]|hold/[a-z]|fit/[a-z]|rev|net|facts", value in "\\PC{0,40}") {
         let heard = read([(key.as_str(), value.as_str()), ("rev", "7")].into_iter());
         prop_assert_eq!(heard.view.revision, 7);
         prop_assert!(heard.junk.is_none_or(|junk| junk == key));
@@ -122,7 +122,7 @@ fn each_kind_of_junk_is_refused() {
 }
 
 #[test]
-fn sysctls_of_ipvs_are_heard_with_the_network_and_not_without() {
+fn ipvs_sysctls_require_the_network_key() {
     let net = ("net", "{\"interfaces\":[],\"addresses\":[]}");
     let sysctls = |entries: &[(&str, &str)]| read(entries.iter().copied()).view.network.map(|network| network.ipvs_sysctls);
     assert_eq!(sysctls(&[net, ("vs", "est_nice sloppy_tcp")]), Some(["est_nice", "sloppy_tcp"].map(str::to_owned).into()));
@@ -130,7 +130,7 @@ fn sysctls_of_ipvs_are_heard_with_the_network_and_not_without() {
 }
 
 #[test]
-fn notes_survive_a_reason_that_is_cut() {
+fn notes_survive_truncated_reason() {
     let causes = [Cause::Passed("x".repeat(500)), Cause::Certificate(CertificateEnd::InDays(3)), Cause::NoReturnPath];
     let reason: Reason = causes.map(Reason::from).into_iter().collect();
     let said = Observation { seen: Finding::Up, reason, weight: None, since_unix_ms: 5, fingerprint: 6 };
@@ -140,7 +140,7 @@ fn notes_survive_a_reason_that_is_cut() {
 }
 
 #[test]
-fn a_value_beyond_the_bound_is_not_published() {
+fn oversized_value_is_not_published() {
     let mut word = NodeState {
         facts: facts(),
         observations: BTreeMap::new(),
@@ -164,7 +164,7 @@ fn a_value_beyond_the_bound_is_not_published() {
 }
 
 #[test]
-fn a_reason_is_one_short_line_whatever_a_server_says() {
+fn reason_is_truncated_to_one_line() {
     let reason = format!("status \u{1b}[2J\n{}", "x".repeat(3000)).into();
     let text = observation_text(&Observation { seen: Finding::Down, reason, weight: None, since_unix_ms: 5, fingerprint: 6 });
     let read = read_observation(&text).unwrap();
@@ -174,6 +174,6 @@ fn a_reason_is_one_short_line_whatever_a_server_says() {
 }
 
 #[test]
-fn a_node_that_says_goodbye_is_not_live() {
+fn bye_marks_node_not_live() {
     assert!(!read([(BYE, "")].into_iter()).view.live);
 }

@@ -19,7 +19,7 @@ fn write(kind: &'static str, values: &BTreeMap<impl Display, impl Serialize>) ->
     values.iter().map(move |(name, value)| (format!("probe/{kind}/{name}"), json(value)))
 }
 
-/// `None`: the entry is not understood.
+/// Returns `None` for an unknown or invalid entry.
 pub(super) fn read_entry(report: &mut VipProbeReport, kind: &str, name: &str, value: &str) -> Option<()> {
     match kind {
         "group" => read(&mut report.groups, name, value).map(drop),

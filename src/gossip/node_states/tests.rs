@@ -1,4 +1,4 @@
-//! A node's entries as they arrive: whole, in pieces, changed on the way, out of time.
+//! Tests of complete, partial, tampered and stale node states.
 
 use super::*;
 use crate::{
@@ -50,7 +50,7 @@ impl Author {
 }
 
 #[test]
-fn a_signed_word_is_taken_and_pieces_of_the_next_leave_it_standing() {
+fn partial_update_keeps_last_signed_state() {
     let (mut a, mut words) = (Author::new(), NodeStates::default());
     a.say(1);
     assert_eq!(a.heard_by(&mut words), News::First(None));
@@ -68,17 +68,17 @@ fn a_signed_word_is_taken_and_pieces_of_the_next_leave_it_standing() {
 }
 
 #[test]
-fn what_another_member_writes_in_its_name_is_not_taken() {
+fn forged_state_is_ignored() {
     let (mut a, mut words) = (Author::new(), NodeStates::default());
     a.say(1);
     a.heard_by(&mut words);
-    // Changed entries with the signature of the former ones, which a member can make the latest change.
+    // Changed entries under the old signature, rewritten to be the latest change.
     let signature = a.state.get(SIGNATURE).unwrap().to_owned();
     a.state.set("rev", 99);
     a.state.delete(SIGNATURE);
     a.state.set(SIGNATURE, signature);
     assert_eq!(a.heard_by(&mut words), News::Nothing);
-    // Signed with a key of another.
+    // Signed with another key.
     let own = std::mem::replace(&mut a.key, NodeKey::generate());
     a.say(98);
     a.key = own;
@@ -87,7 +87,7 @@ fn what_another_member_writes_in_its_name_is_not_taken() {
 }
 
 #[test]
-fn an_earlier_word_of_the_same_start_is_refused() {
+fn older_state_of_same_incarnation_is_ignored() {
     let (mut a, mut words) = (Author::new(), NodeStates::default());
     a.say(1);
     let earlier = a.state.get(SIGNATURE).unwrap().to_owned();
@@ -100,7 +100,7 @@ fn an_earlier_word_of_the_same_start_is_refused() {
 }
 
 #[test]
-fn whoever_is_no_member_or_has_another_key_or_number_is_not_listened_to() {
+fn non_member_or_wrong_identity_is_ignored() {
     let (mut a, mut words) = (Author::new(), NodeStates::default());
     a.say(1);
     for speakers in [PeerKeys::default(), a.member(2, a.key.public()), a.member(1, NodeKey::generate().public())] {
@@ -113,7 +113,7 @@ fn whoever_is_no_member_or_has_another_key_or_number_is_not_listened_to() {
 }
 
 #[test]
-fn a_word_that_stays_in_pieces_is_reported_ever_more_seldom() {
+fn incomplete_state_is_reported_with_backoff() {
     let (mut a, mut words) = (Author::new(), NodeStates::default());
     a.say(1);
     a.heard_by(&mut words);

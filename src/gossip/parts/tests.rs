@@ -1,4 +1,4 @@
-//! Parts that are lost, repeated, late, reordered, somebody else's.
+//! Tests of reassembly with lost, duplicated, late and reordered parts.
 
 use super::*;
 use proptest::prelude::*;
@@ -12,7 +12,7 @@ fn parts(number: u32, message: &[u8]) -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn what_fits_one_datagram_or_takes_too_many_is_not_split() {
+fn only_mid_sized_messages_are_split() {
     assert!(split(0, &[0; PART_BYTES]).is_none());
     assert_eq!(parts(0, &[0; PART_BYTES + 1]).len(), 2);
     let longest = parts(0, &[0; MAX_MESSAGE_BYTES]);
@@ -21,7 +21,7 @@ fn what_fits_one_datagram_or_takes_too_many_is_not_split() {
 }
 
 #[test]
-fn parts_that_no_honest_agent_makes_are_refused() {
+fn malformed_parts_are_rejected() {
     let mut assembly = Assembly::default();
     let good = parts(7, &[1; PART_BYTES * 2 + 5]);
     let refused =
@@ -46,7 +46,7 @@ fn parts_that_no_honest_agent_makes_are_refused() {
     assert_eq!(assembly.bytes(), 0);
     assert_eq!(assembly.add(voice(1, 1, 0), &good[0]), Ok(None));
     refused(&mut assembly, &with(7, 4));
-    // Each is of its message only if it is of its sender, and of that start of it.
+    // Parts from another sender or session belong to another message.
     for other in [voice(2, 1, 0), voice(1, 2, 0)] {
         assert_eq!(assembly.add(other, &good[1]), Ok(None));
         assert_eq!(assembly.add(other, &good[2]), Ok(None));
@@ -56,7 +56,7 @@ fn parts_that_no_honest_agent_makes_are_refused() {
 }
 
 #[test]
-fn what_is_not_whole_in_time_is_forgotten() {
+fn incomplete_message_expires() {
     let mut assembly = Assembly::default();
     let message = [2; PART_BYTES + 1];
     let both = parts(1, &message);
@@ -67,7 +67,7 @@ fn what_is_not_whole_in_time_is_forgotten() {
 }
 
 #[test]
-fn neither_one_member_nor_all_of_them_can_have_more_kept_than_there_is_room_for() {
+fn buffer_is_bounded_per_member_and_in_total() {
     let mut assembly = Assembly::default();
     let first = |number: u32| parts(number, &[3; PART_BYTES * MAX_PARTS])[0].clone();
     for number in 0..100 {
@@ -82,11 +82,11 @@ fn neither_one_member_nor_all_of_them_can_have_more_kept_than_there_is_room_for(
 
 proptest! {
     #[test]
-    fn messages_come_whole_and_once_whatever_the_network_does_to_their_parts(
+    fn messages_complete_once_in_any_part_order(
         lengths in prop::collection::vec((PART_BYTES + 1..MAX_MESSAGE_BYTES, 1_u64..3), 1..5),
         order in prop::collection::vec(any::<prop::sample::Index>(), 0..60),
     ) {
-        // At most two messages of one member are on their way at a time, as they have room.
+        // Stay within the per-member limit of incomplete messages.
         let messages: Vec<(u64, Vec<u8>)> =
             lengths.iter().zip(0_u8..).map(|((length, member), fill)| (*member, vec![fill; *length])).collect();
         let mut pipe: Vec<(usize, usize, Vec<u8>)> = Vec::new();
@@ -97,10 +97,11 @@ proptest! {
         let mut assembly = Assembly::default();
         let (mut came, mut whole) = (std::collections::BTreeSet::new(), Vec::new());
         for pick in order {
-            // Some come twice, some never, in any order.
+            // Parts may be duplicated, lost or reordered.
             let (at, index, part) = &total[pick.index(total.len())];
             if !came.insert((*at, *index)) && whole.contains(at) {
-                // The seal's window lets none through a second time; before its message is whole it would do no harm.
+                // In production the replay window drops this duplicate. Before completion a
+                // duplicate is harmless.
                 continue;
             }
             if let Some(message) = assembly.add(voice(messages[*at].0, 1, 0), part).unwrap() {
@@ -116,7 +117,7 @@ proptest! {
     }
 
     #[test]
-    fn no_body_makes_it_panic_or_hold_more_than_its_bound(
+    fn random_parts_never_panic_or_exceed_bound(
         bodies in prop::collection::vec((1_u64..4, 0_u8..10, 0_u8..10, 0_usize..1200), 0..60)
     ) {
         let mut assembly = Assembly::default();

@@ -1,18 +1,18 @@
-//! What the rest of the worker tells gossip.
+//! The gossip task's input channels.
 
 use crate::{gossip::view::NodeState, rules::security::PeerKeys, verdict::Numberings};
 use std::{collections::BTreeSet, net::SocketAddr, sync::Arc};
 use tokio::sync::watch;
 
-/// What gossip goes by. All of it may change at any time.
 #[derive(Debug)]
 pub struct GossipInputs {
-    /// Whom to knock at: every seed that is not heard in turn, so one that knows any member finds all of them.
+    /// Seed addresses. Unreachable seeds are contacted in turn, and reaching any member discovers
+    /// all.
     pub seeds: watch::Receiver<BTreeSet<SocketAddr>>,
-    /// Only these are heard, from the moment of each change. Without a key among them nothing is said.
+    /// The members and keys. Only these nodes are accepted, and nothing is sent without a key.
     pub speakers: watch::Receiver<Arc<PeerKeys>>,
-    /// What this node says.
+    /// The state to publish.
     pub word: watch::Receiver<Arc<NodeState>>,
-    /// By which it reads what others find up.
+    /// Needed to decode other nodes' bitmaps of healthy servers.
     pub numberings: watch::Receiver<Numberings>,
 }

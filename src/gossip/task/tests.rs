@@ -1,4 +1,4 @@
-//! Nodes on loopback that gossip for real.
+//! Tests with real gossip between nodes on loopback.
 
 mod found_up;
 mod lies;
@@ -22,10 +22,10 @@ use std::{
 };
 use tokio::task::JoinHandle;
 
-/// Longest that a test waits for news: far longer than they take, for machines that are busy.
+/// Generous, for busy machines.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// On an IP address of its own, so that no other test is given the port before it is used.
+/// Uses a unique IP address, so that no other test takes the port before it is bound.
 fn free_addr() -> SocketAddr {
     static GIVEN: AtomicU16 = AtomicU16::new(1);
     let [third, fourth] = GIVEN.fetch_add(1, Ordering::Relaxed).to_be_bytes();
@@ -70,7 +70,7 @@ fn seen(seen: Finding, since_unix_ms: u64) -> Observation {
     Observation { seen, reason: "connection refused".into(), weight: None, since_unix_ms, fingerprint: 1 }
 }
 
-/// A node's key, the same at each of its starts; its number is its name's last letter or digit.
+/// A node's ID (the last byte of its name) and its key, stable across restarts.
 fn key_of(name: &str) -> (NodeId, Arc<NodeKey>) {
     static KEYS: Mutex<BTreeMap<String, Arc<NodeKey>>> = Mutex::new(BTreeMap::new());
     let key = KEYS.lock().unwrap().entry(name.to_owned()).or_insert_with(|| Arc::new(NodeKey::generate())).clone();
@@ -81,7 +81,6 @@ fn keyring() -> KeyRing {
     KeyRing { primary: Some(KeyId(1)), keys: [(KeyId(1), Secret::new([7; 32]))].into(), ..KeyRing::default() }
 }
 
-/// The members of the cluster.
 fn speakers(nodes: &[(&str, SocketAddr)]) -> PeerKeys {
     let mut speakers = PeerKeys { keyring: keyring(), ..PeerKeys::default() };
     for (name, addr) in nodes {
@@ -136,7 +135,7 @@ impl Node {
         assert_eq!(waited, Ok(true), "{} never saw {what}: {:?}", self.name, self.view.borrow());
     }
 
-    /// Ends it as a power cut does.
+    /// Stops the node without a goodbye.
     fn kill(self) {
         self.task.abort();
     }
@@ -152,7 +151,7 @@ fn revision(view: &ClusterView, node: &str) -> Option<u64> {
 }
 
 #[tokio::test]
-async fn three_nodes_that_know_one_seed_hear_each_other_and_each_change() {
+async fn one_seed_connects_all_nodes() {
     let addrs = [free_addr(), free_addr(), free_addr()];
     let members: Vec<_> = ["a", "b", "c"].into_iter().zip(addrs).collect();
     let start = |(name, addr): &(&str, SocketAddr)| {
@@ -180,7 +179,7 @@ async fn three_nodes_that_know_one_seed_hear_each_other_and_each_change() {
 }
 
 #[tokio::test]
-async fn a_dead_node_keeps_its_last_word_and_returns_as_a_new_one() {
+async fn dead_node_keeps_last_state_until_restart() {
     let (one, two) = (free_addr(), free_addr());
     let members = speakers(&[("a", one), ("b", two)]);
     let mut a = Node::start(settings("a", "blue", one, 1, INTERVAL), &[], members.clone());
@@ -189,7 +188,7 @@ async fn a_dead_node_keeps_its_last_word_and_returns_as_a_new_one() {
     b.kill();
     a.sees("b's death", live("a")).await;
     assert_eq!(revision(&a.view.borrow(), "b"), Some(5));
-    // It knows nobody; a knocks at its seeds.
+    // The restarted node has no seeds, so `a` must contact it.
     let mut b = Node::start(settings("b", "blue", two, 6, INTERVAL), &[], members);
     a.seeds.send_replace([one, two].into());
     a.sees("b again", |view| live("a b")(view) && revision(view, "b") == Some(6)).await;
@@ -197,9 +196,9 @@ async fn a_dead_node_keeps_its_last_word_and_returns_as_a_new_one() {
 }
 
 #[tokio::test]
-async fn a_node_that_stops_says_so_before_it_is_silent() {
+async fn stopping_node_says_goodbye() {
     let (one, two) = (free_addr(), free_addr());
-    // The peer is bare chitchat, so that what is seen is the goodbye and not the silence after it.
+    // The peer is a bare chitchat, so the test sees the goodbye itself and not the later timeout.
     let members = speakers(&[("a", one), ("b", two)]);
     let peer = settings("a", "blue", one, 1, INTERVAL);
     let seal = Seal::new(Kind::Gossip, "blue", peer.id, 1, peer.key.clone());
@@ -214,7 +213,7 @@ async fn a_node_that_stops_says_so_before_it_is_silent() {
         chitchat.subscribe_event(keys::BYE, move |_| told.notify_one()).forever();
     })
     .await;
-    // The bare peer has no signed word, so what b sees of it is nothing.
+    // The bare peer has no signed state, so it is absent from b's view.
     let mut b = Node::start(settings("b", "blue", two, 1, INTERVAL), &[one], members);
     b.sees("itself", live("b")).await;
     let b_id = ChitchatId::new("b", 1, two);
@@ -231,23 +230,23 @@ async fn a_node_that_stops_says_so_before_it_is_silent() {
 }
 
 #[tokio::test]
-async fn another_cluster_is_not_heard() {
+async fn other_cluster_is_ignored() {
     let addrs = [free_addr(), free_addr(), free_addr()];
-    // The stranger has the same key ring, and is registered where it should not be.
+    // `x` has the same key ring and is wrongly registered as a member.
     let members = speakers(&[("a", addrs[0]), ("x", addrs[1]), ("c", addrs[2])]);
     let mut a = Node::start(settings("a", "blue", addrs[0], 1, INTERVAL), &addrs, members.clone());
     let mut x = Node::start(settings("x", "green", addrs[1], 1, INTERVAL), &addrs, members.clone());
     let mut c = Node::start(settings("c", "blue", addrs[2], 1, INTERVAL), &addrs, members);
     a.sees("c", live("a c")).await;
     c.sees("a", live("a c")).await;
-    // Both knocked at the stranger, and the stranger at them, for several turns.
+    // Allow several rounds of contact attempts in both directions.
     tokio::time::sleep(Duration::from_millis(500)).await;
     assert!(live("x")(&x.view.borrow_and_update()) && x.view.borrow().nodes.len() == 1);
     assert!(live("a c")(&a.view.borrow()) && a.view.borrow().nodes.len() == 2);
 }
 
 #[tokio::test]
-async fn a_member_is_heard_when_it_becomes_one_and_forgotten_when_it_is_none_any_more() {
+async fn view_follows_membership() {
     let addrs = [free_addr(), free_addr(), free_addr()];
     let [a, b, c] = [("a", addrs[0]), ("b", addrs[1]), ("c", addrs[2])];
     let start = |(name, addr): (&str, SocketAddr), members| {
@@ -267,14 +266,14 @@ async fn a_member_is_heard_when_it_becomes_one_and_forgotten_when_it_is_none_any
     for node in [&mut one, &mut two] {
         node.sees("that c is forgotten", |view| live("a b")(view) && view.nodes.len() == 2).await;
     }
-    // The former member goes on talking, to no effect, and hears of nobody any more.
+    // The removed node keeps gossiping without effect, and loses all peers.
     three.say(|word| word.revision = 99);
     three.sees("nobody", live("c")).await;
     assert!(one.view.borrow().nodes.len() == 2 && two.view.borrow().nodes.len() == 2);
 }
 
 #[tokio::test]
-async fn a_rotation_of_the_key_silences_nobody() {
+async fn key_rotation_keeps_all_nodes_live() {
     let addrs = [free_addr(), free_addr()];
     let members = [("a", addrs[0]), ("b", addrs[1])];
     let start =
@@ -293,22 +292,21 @@ async fn a_rotation_of_the_key_silences_nobody() {
             nodes[turn].hears(PeerKeys { keyring: ring, ..speakers(&members) });
             nodes[turn].say(|word| word.revision = round);
             let (told, teller) = (1 - turn, ["a", "b"][turn]);
-            nodes[told].sees("the word of that turn", |view| revision(view, teller) == Some(round)).await;
+            nodes[told].sees("the new revision", |view| revision(view, teller) == Some(round)).await;
             assert!(live("a b")(&nodes[told].view.borrow()));
         }
     }
 }
 
-/// A member that passes on what others say: here it changes it, and says more in their names.
 #[tokio::test]
-async fn what_a_member_says_in_the_name_of_another_is_not_taken() {
+async fn impersonated_state_is_ignored() {
     let (one, two, liar_at) = (free_addr(), free_addr(), free_addr());
     let members = speakers(&[("a", one), ("b", two), ("z", liar_at)]);
     let mut a = Node::start(settings("a", "blue", one, 1, INTERVAL), &[two, liar_at], members.clone());
     let mut b = Node::start(settings("b", "blue", two, 1, INTERVAL), &[one, liar_at], members.clone());
     a.sees("b", live("a b")).await;
     b.sees("a", live("a b")).await;
-    // In b's name and start, with the member's own signature.
+    // Publish under b's name, signed with the attacker's key.
     let mut liar = settings("z", "blue", liar_at, 1, INTERVAL);
     let seal = Seal::new(Kind::Gossip, "blue", liar.id, 1, liar.key.clone());
     seal.update(&members.keyring, &members.members);
@@ -323,7 +321,7 @@ async fn what_a_member_says_in_the_name_of_another_is_not_taken() {
     for to in [one, two] {
         chitchat.gossip(to).unwrap();
     }
-    // It is heard of, and nothing comes of it, for several turns.
+    // Allow several rounds for the forgery to spread.
     tokio::time::sleep(Duration::from_millis(500)).await;
     assert!(chitchat.with_chitchat(|chitchat| chitchat.node_states().len()).await > 1, "it does gossip as {forged:?}");
     assert_eq!(revision(&a.view.borrow(), "b"), Some(1));
@@ -332,7 +330,7 @@ async fn what_a_member_says_in_the_name_of_another_is_not_taken() {
 }
 
 #[tokio::test]
-async fn an_address_in_use_is_an_error_that_names_it() {
+async fn bind_error_names_the_address() {
     let taken = UdpSocket::bind("127.0.0.1:0").unwrap();
     let listen = taken.local_addr().unwrap();
     let error =
@@ -341,7 +339,7 @@ async fn an_address_in_use_is_an_error_that_names_it() {
 }
 
 #[test]
-fn directors_hear_first_and_the_others_take_turns() {
+fn push_prefers_directors_and_rotates() {
     let addr = |i: u8| SocketAddr::from(([10, 0, 0, i], 7400));
     let peers: BTreeMap<SocketAddr, bool> = (1..=20).map(|i| (addr(i), i > 18)).collect();
     let mut told = BTreeSet::new();

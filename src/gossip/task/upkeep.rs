@@ -1,4 +1,4 @@
-//! What is looked at now and then: whether words are their nodes' own and whole, how much is held of them, how far this node has counted.
+//! Periodic upkeep: repairs forged or oversized node states and tracks this node's counters.
 
 use super::Gossip;
 use crate::{
@@ -9,24 +9,25 @@ use chitchat::{Chitchat, ChitchatId, Deserializable, Heartbeat};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Gossip {
-    /// Puts right and tells what is not as it should be.
+    /// Republishes this node's state if it was overwritten, and refetches states that stay
+    /// unverifiable.
     pub(super) async fn report(&mut self) {
         if !self.handle.with_chitchat(|chitchat| self.said.is_intact(chitchat)).await {
-            tracing::warn!("a member has gossiped in this node's name, saying again what is true");
+            tracing::warn!("another member overwrote this node's gossip state, republishing it");
             self.say(self.said.entries().clone()).await;
         }
         let shared = self.handle.chitchat();
         let mut chitchat = shared.lock().await;
         let live: BTreeSet<ChitchatId> = chitchat.live_nodes().cloned().collect();
         for id in self.words.overdue(|id| live.contains(id)) {
-            tracing::warn!(node = %id.node_id, "what is gossiped in a node's name has not been its signed word for a while, its last word stands");
+            tracing::warn!(node = %id.node_id, "a node's gossip state has had no valid signature for a while, keeping the last valid one");
             self.transport.validation().distrust(&id);
             hear_anew(&mut chitchat, &id);
         }
         self.weigh(&mut chitchat);
     }
 
-    /// What chitchat holds of each node; it is made to forget what cannot be a word any more.
+    /// Measures each node's state and clears those above the size limit.
     fn weigh(&mut self, chitchat: &mut Chitchat) {
         let mut validation = self.transport.validation();
         let (mut held, mut overgrown, share) = (BTreeMap::<String, usize>::new(), Vec::new(), validation.share());
@@ -44,12 +45,13 @@ impl Gossip {
             self.shown = None;
         }
         for id in overgrown {
-            tracing::warn!(node = %id.node_id, "more is gossiped in a node's name than a word can be, hearing it anew");
+            tracing::warn!(node = %id.node_id, "a node's gossip state exceeds the size limit, fetching it again");
             hear_anew(chitchat, &id);
         }
     }
 
-    /// Tells the transport how far this node has come, and goes on from where others think that it is.
+    /// Gives the validator this node's counters, and advances the heartbeat if peers report a
+    /// higher one.
     pub(super) async fn keep_count(&mut self) {
         let shared = self.handle.chitchat();
         let mut chitchat = shared.lock().await;

@@ -1,4 +1,4 @@
-//! What is known of one member besides its words: its latest start, what it said itself of that, which starts chitchat may hold.
+//! Validation state per member: its own latest claim, and the incarnations that chitchat may hold.
 
 use super::voice::{FLOOR, Voice};
 use crate::{
@@ -13,27 +13,27 @@ use std::{
     time::Duration,
 };
 
-/// How far others' words of a node may be ahead of its own, at once and with each second: a node counts a heartbeat for each message it gets.
+/// How far relayed numbers may exceed a node's own claim: a fixed lead plus a rate. A node
+/// increments its heartbeat for every message it receives.
 pub(super) const STEP: u64 = 1 << 16;
 const STEP_PER_S: u64 = 1 << 14;
-/// For how long what a node has said itself is the measure of what others say of it: half as long as deletions are remembered.
+/// How long a node's own claim is the reference for relayed ones: half the tombstone retention.
 const FRESH: Duration = Duration::from_secs(30);
-/// What chitchat takes for a key, besides its text.
+/// chitchat's memory overhead per key.
 pub const KEY_BYTES: usize = 128;
 
-/// See the file's first line.
 #[derive(Debug)]
 pub(super) struct Member {
     speaker: PeerKey,
     claim: Option<Claim>,
-    /// Those that chitchat may hold, and when it last was told of each.
+    /// Incarnations that chitchat may hold, with the time of their last mention.
     pub starts: BTreeMap<u64, BootInstant>,
-    /// Those of whom others have said what is not true.
+    /// Incarnations whose relayed state was forged.
     pub speaks_alone: BTreeSet<u64>,
     pub weight: Weight,
 }
 
-/// What a node said of itself.
+/// The counters that a node reported about itself.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Claim {
     pub generation: u64,
@@ -42,14 +42,14 @@ pub(super) struct Claim {
     pub at: BootInstant,
 }
 
-/// Bytes of a node's words, of all its starts.
+/// Bytes of a node's state, across all its incarnations.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Weight {
-    /// That chitchat held when it was looked at last.
+    /// Held by chitchat at the last measurement.
     pub held: usize,
-    /// That it was told since.
+    /// Accepted since then.
     pub told: usize,
-    /// More was to be told since than there is room for.
+    /// A delta has been rejected for size since then.
     pub is_exceeded: bool,
 }
 
@@ -71,7 +71,7 @@ impl Member {
         Self { speaker, claim, starts, speaks_alone, weight }
     }
 
-    /// After a change of the members. chitchat holds what it holds, whosever it was.
+    /// Updates the member's identity. Its incarnations stay, because chitchat still holds them.
     pub fn now(mut self, speaker: PeerKey) -> Self {
         if !self.speaker.is_same_node(&speaker) {
             self.claim = None;
@@ -92,18 +92,18 @@ impl Member {
         self.speaker.addr
     }
 
-    /// To the letter: to chitchat, the same address written in another way is another start.
+    /// Compares exactly: chitchat treats another spelling of the address as another incarnation.
     pub fn is_at(&self, addr: SocketAddr) -> bool {
         (self.speaker.addr.ip(), self.speaker.addr.port()) == (addr.ip(), addr.port())
     }
 
-    /// Starts of which nothing was heard for so long.
+    /// Drops incarnations that have not been mentioned for `kept`.
     pub fn forget(&mut self, now: BootInstant, kept: Duration) {
         self.starts.retain(|_, last| now - *last < kept);
         self.speaks_alone.retain(|generation| self.starts.contains_key(generation));
     }
 
-    /// How many starts chitchat may hold.
+    /// Number of incarnations that chitchat may hold.
     pub fn held(&self, now: BootInstant, kept: Duration) -> usize {
         self.starts.values().filter(|last| now.saturating_since(**last) < kept).count()
     }
@@ -112,7 +112,8 @@ impl Member {
         self.claim = Some(claim);
     }
 
-    /// A node speaks of its present start; others of that or, if they have heard sooner, of a later one.
+    /// A node may mention only its current incarnation. Others may also mention a later one, which
+    /// they may have seen first.
     pub fn may_mean(&self, by: Voice, id: &ChitchatId) -> bool {
         if self.is(by.node) {
             return id.generation_id == by.session;

@@ -1,4 +1,4 @@
-//! Node 1, `me`, hears of `a` and `b` by `a` (2), `b` (3) and `z` (4).
+//! Validator tests. The local node is `me` (1); the peers are `a` (2), `b` (3) and `z` (4).
 
 mod size;
 
@@ -36,7 +36,7 @@ fn at(second: u64) -> BootInstant {
     BootInstant::from_boot(Duration::from_secs(second))
 }
 
-/// By a node in its first start.
+/// A sender in its first session.
 fn by(name: &str, second: u64) -> Voice {
     by_start(name, 1, second)
 }
@@ -46,13 +46,13 @@ fn by_start(name: &str, session: u64, second: u64) -> Voice {
     Voice { node, session, now: at(second) }
 }
 
-/// What is left of a message, as chitchat shows it, and the doubts.
+/// The filtered message in debug form, and the reasons for what was dropped.
 fn heard(validation: &mut Validation, by: Voice, body: &[u8]) -> (String, Vec<Refusal>) {
     let Heard { message, doubts } = validation.hear(by, body).unwrap();
     (format!("{message:?}"), doubts.into_iter().collect())
 }
 
-/// The heartbeat that is left of a mention; none if the mention is not left.
+/// The heartbeat of a digest entry after filtering, or `None` if the entry was dropped.
 fn mentioned(
     validation: &mut Validation,
     by: Voice,
@@ -65,7 +65,7 @@ fn mentioned(
     (left, doubts)
 }
 
-/// Whether changes up to a version are passed on.
+/// Returns whether a delta up to `version` is accepted.
 fn passed(
     validation: &mut Validation,
     by: Voice,
@@ -78,7 +78,7 @@ fn passed(
 }
 
 #[test]
-fn only_members_at_their_addresses_are_spoken_of() {
+fn only_members_at_their_addresses_are_accepted() {
     let mut validation = validation();
     let elsewhere = ChitchatId::new("a", 1, addr("z"));
     for stranger in [id("x", 1), elsewhere, id("me", 6), id("me", 8), ChitchatId::new("\u{1f980}".repeat(9), 1, addr("a"))] {
@@ -87,17 +87,17 @@ fn only_members_at_their_addresses_are_spoken_of() {
     }
     assert_eq!(mentioned(&mut validation, by("z", 0), &id("a", 1), 5, 5), (Some(5), vec![]));
     assert_eq!(passed(&mut validation, by("z", 0), &id("a", 1), 0, 5), Ok(true));
-    // chitchat would not take changes of a start that it has not been told of.
+    // chitchat ignores deltas of an incarnation that no digest has introduced.
     assert_eq!(passed(&mut validation, by("b", 0), &id("b", 1), 0, 5), Ok(false));
 }
 
 #[test]
-fn another_clusters_gossip_is_refused() {
+fn other_cluster_is_rejected() {
     assert_eq!(validation().hear(by("a", 0), &syn("green", &digest(&[]))).unwrap_err(), Refusal::Cluster);
 }
 
 #[test]
-fn a_node_is_the_measure_of_what_others_say_of_it() {
+fn own_claim_bounds_relayed_numbers() {
     let mut validation = validation();
     let a = id("a", 1);
     assert_eq!(mentioned(&mut validation, by("a", 0), &a, 500, 50), (Some(500), vec![]));
@@ -107,16 +107,16 @@ fn a_node_is_the_measure_of_what_others_say_of_it() {
     assert_eq!(passed(&mut validation, by("z", 0), &a, 0, 51 + STEP), Err(vec![Refusal::Ahead]));
     assert_eq!(passed(&mut validation, by("z", 0), &a, 50, 60), Ok(true));
     assert_eq!(passed(&mut validation, by("z", 0), &a, 51, 60), Err(vec![Refusal::Collected]));
-    // It goes on meanwhile.
+    // The allowed lead grows with time.
     assert_eq!(mentioned(&mut validation, by("z", 1), &a, 501 + STEP, 50), (Some(501 + STEP), vec![]));
     assert_eq!(passed(&mut validation, by("z", 1), &a, 0, 51 + STEP), Ok(true));
-    // Of itself it may say what it likes.
+    // A node's claims about itself are not bounded this way.
     assert_eq!(passed(&mut validation, by("a", 1), &a, 1 << 50, 1 << 60), Ok(true));
     assert_eq!(mentioned(&mut validation, by("a", 1), &a, 1 << 61, 1 << 61), (Some(1 << 61), vec![]));
 }
 
 #[test]
-fn of_a_node_that_was_never_heard_itself_much_is_believed_but_nothing_that_leaves_no_room_for_more() {
+fn unheard_node_has_a_fixed_bound() {
     let mut validation = validation();
     let a = id("a", 1);
     assert_eq!(mentioned(&mut validation, by("z", 0), &a, FLOOR + 1, 5), (None, vec![Refusal::Ahead]));
@@ -127,16 +127,16 @@ fn of_a_node_that_was_never_heard_itself_much_is_believed_but_nothing_that_leave
 }
 
 #[test]
-fn a_start_before_the_present_one_is_not_heard_of_any_more() {
+fn older_incarnation_is_ignored() {
     let mut validation = validation();
     let (former, present, next) = (id("a", 1), id("a", 2), id("a", 3));
     assert_eq!(mentioned(&mut validation, by("z", 0), &former, 5, 5), (Some(5), vec![]));
     assert_eq!(mentioned(&mut validation, by_start("a", 2, 0), &present, 5, 5), (Some(5), vec![]));
-    // What chitchat holds is compared as before, so that it is not all sent again.
+    // The versions are kept, so that chitchat does not resend everything.
     assert_eq!(mentioned(&mut validation, by("z", 0), &former, 6, 5), (Some(0), vec![]));
     assert_eq!(passed(&mut validation, by("z", 0), &former, 0, 6), Ok(false));
     assert_eq!(mentioned(&mut validation, by("z", 0), &next, 5, 5), (Some(5), vec![]));
-    // A node speaks of no other start of itself.
+    // A node may not mention its other incarnations.
     for other in [&former, &next] {
         assert_eq!(mentioned(&mut validation, by_start("a", 2, 0), other, 7, 7), (Some(0), vec![]));
         assert_eq!(passed(&mut validation, by_start("a", 2, 0), other, 0, 7), Ok(false));
@@ -145,23 +145,23 @@ fn a_start_before_the_present_one_is_not_heard_of_any_more() {
 }
 
 #[test]
-fn invented_starts_do_not_fill_the_digest_nor_keep_the_next_true_one_out() {
+fn invented_incarnations_do_not_block_the_real_one() {
     let mut validation = validation();
     let told =
         |validation: &mut Validation, by: Voice, generation| mentioned(validation, by, &id("a", generation), 5, 5).0.is_some();
     let invented = (1..10_000).filter(|generation| told(&mut validation, by("z", 0), *generation)).count();
-    assert!(invented > 10, "{invented} starts fit");
+    assert!(invented > 10, "{invented} incarnations fit");
     assert!(told(&mut validation, by_start("a", 20_000, 0), 20_000));
     let started = (20_001..40_000).filter(|start| told(&mut validation, by_start("a", *start, 0), *start)).count();
     let all = (1 + invented + started) * (MENTION_BYTES + 1) * NAMES.len();
-    assert!(all <= DIGEST_BYTES, "{all} bytes if all are treated so");
+    assert!(all <= DIGEST_BYTES, "{all} bytes if every member had as many");
     assert_eq!(mentioned(&mut validation, by_start("a", 50_000, 0), &id("a", 50_000), 5, 5), (None, vec![Refusal::Crowd]));
-    // Once chitchat has forgotten them there is room again.
+    // Space is freed once chitchat has forgotten them.
     assert!(told(&mut validation, by_start("a", 50_000, KEPT.as_secs()), 50_000));
 }
 
 #[test]
-fn of_this_node_is_heard_what_it_can_answer() {
+fn claims_about_this_node_are_bounded() {
     let mut validation = validation();
     let me = id("me", 7);
     assert_eq!(passed(&mut validation, by("z", 0), &me, 10, 10 + OWN_STEP), Ok(true));
@@ -175,19 +175,19 @@ fn of_this_node_is_heard_what_it_can_answer() {
 }
 
 #[test]
-fn a_node_whose_word_was_forged_is_believed_itself_only_while_it_is_heard() {
+fn forged_state_is_taken_only_first_hand() {
     let mut validation = validation();
     let a = id("a", 1);
     mentioned(&mut validation, by("a", 0), &a, 5, 5);
     validation.distrust(&a);
     assert_eq!(passed(&mut validation, by("z", 29), &a, 0, 6), Ok(false));
     assert_eq!(passed(&mut validation, by("a", 29), &a, 0, 6), Ok(true));
-    assert_eq!(mentioned(&mut validation, by("z", 29), &a, 6, 5), (Some(6), vec![]), "heartbeats are");
+    assert_eq!(mentioned(&mut validation, by("z", 29), &a, 6, 5), (Some(6), vec![]), "relayed heartbeats are still accepted");
     assert_eq!(passed(&mut validation, by("z", 30), &a, 0, 6), Ok(true));
 }
 
 #[test]
-fn words_are_bounded_by_what_chitchat_holds_and_is_told() {
+fn state_size_is_bounded() {
     let mut validation = validation();
     let (a, me) = (id("a", 1), id("me", 7));
     mentioned(&mut validation, by("a", 0), &a, 5, 5);
@@ -202,15 +202,15 @@ fn words_are_bounded_by_what_chitchat_holds_and_is_told() {
     let (of_a, of_me) = (full(&a), full(&me));
     assert_eq!(until_flood(&mut validation, by("z", 0), &of_a), 8);
     assert_eq!(until_flood(&mut validation, by("z", 0), &of_me), 8);
-    assert_eq!(until_flood(&mut validation, by("a", 0), &of_a), 9, "it may say as much again itself");
+    assert_eq!(until_flood(&mut validation, by("a", 0), &of_a), 9, "the node itself has twice the budget");
     assert_eq!(validation.weighed(&[("a".to_owned(), 12 << 20)].into()), ["a", "me"].map(str::to_owned).into());
-    assert_eq!(validation.weighed(&[("a".to_owned(), 12 << 20)].into()), BTreeSet::new(), "nobody has said too much since");
+    assert_eq!(validation.weighed(&[("a".to_owned(), 12 << 20)].into()), BTreeSet::new(), "nothing was rejected since");
     assert_eq!(until_flood(&mut validation, by("z", 0), &of_a), 2);
     assert_eq!(until_flood(&mut validation, by("z", 0), &of_me), 8);
 }
 
 #[test]
-fn each_member_has_room_for_all_that_the_rules_have_it_say_and_all_together_are_bounded() {
+fn budget_scales_with_configuration_and_is_capped() {
     let share = |members: usize, entries| {
         let mut speakers = PeerKeys { entries, ..PeerKeys::default() };
         for number in 0..members {
@@ -223,7 +223,7 @@ fn each_member_has_room_for_all_that_the_rules_have_it_say_and_all_together_are_
     };
     assert_eq!([share(3, 10), share(3, 20_000)], [WORD_BYTES; 2]);
     assert_eq!(share(MAX_MEMBERS, 1000), ENTRY_BYTES * 1000);
-    // Every server that may have a check, with what an observation of it weighs.
+    // The maximum number of checked servers, at a typical observation size.
     for members in [45, 100, MAX_MEMBERS] {
         assert!(share(members, 16_384) > 16_384 * 200, "{members} members");
         assert!(share(members, 16_384) * members <= MOST_WORDS_BYTES, "{members} members");
@@ -231,7 +231,7 @@ fn each_member_has_room_for_all_that_the_rules_have_it_say_and_all_together_are_
 }
 
 #[test]
-fn what_is_not_believed_is_left_out_and_the_rest_goes_on() {
+fn invalid_claims_are_dropped_and_the_rest_kept() {
     let mut validation = validation();
     let (a, b, me) = (id("a", 1), id("b", 1), id("me", 7));
     let told = digest(&[(&a, FLOOR + 1, 0, 5), (&b, 5, 0, 5), (&id("x", 1), 5, 0, 5)]);
@@ -243,7 +243,7 @@ fn what_is_not_believed_is_left_out_and_the_rest_goes_on() {
 }
 
 #[test]
-fn a_new_node_by_an_old_name_is_measured_anew() {
+fn replaced_node_starts_with_no_claim() {
     let mut validation = validation();
     mentioned(&mut validation, by_start("a", 9, 0), &id("a", 9), 5, 5);
     let speakers = PeerKeys {
@@ -253,5 +253,5 @@ fn a_new_node_by_an_old_name_is_measured_anew() {
     };
     validation.update(&speakers);
     assert_eq!(mentioned(&mut validation, by("z", 0), &id("a", 1), 6, 5), (Some(6), vec![]));
-    assert_eq!(mentioned(&mut validation, by("z", 0), &id("b", 1), 6, 5), (None, vec![]), "a member no more");
+    assert_eq!(mentioned(&mut validation, by("z", 0), &id("b", 1), 6, 5), (None, vec![]), "no longer a member");
 }

@@ -1,17 +1,15 @@
-//! Who sent a message, and what is believed before anybody has said anything.
+//! The authenticated sender of a gossip message.
 
 use crate::{clock::BootInstant, model::NodeId};
 
-/// Heartbeats up to this are believed of a node that has not been heard itself.
+/// Limit on relayed counters for a node that has not been heard from directly.
 pub const FLOOR: u64 = 1 << 40;
 
-/// Who sent a message, and when it came.
 #[derive(Clone, Copy, Debug)]
 pub struct Voice {
-    /// The member.
     pub node: NodeId,
-    /// Which start of it: its generation.
+    /// The sender's session, which is also its chitchat generation.
     pub session: u64,
-    /// Now.
+    /// Time of arrival.
     pub now: BootInstant,
 }

@@ -1,4 +1,4 @@
-//! What is read, and that nothing is lost by writing it again.
+//! Tests of parsing and re-encoding chitchat messages.
 
 use super::{
     craft::{ack, change, deleted, digest, max_version, node, set, syn, syn_ack},
@@ -19,8 +19,9 @@ fn refusal(items: &[Vec<u8>]) -> Option<Refusal> {
 }
 
 #[test]
-fn a_message_that_unpacks_to_much_is_refused() {
-    // 64 KiB of zeros: a frame of one run-length block (RFC 8878). chitchat unpacks it, and finds no node in it.
+fn decompression_bomb_is_rejected() {
+    // 64 KiB of zeros as one run-length block (RFC 8878). chitchat decompresses it and only then
+    // fails.
     let bomb = [1, 11, 0, 0x28, 0xb5, 0x2f, 0xfd, 0x60, 0xff, 0xfe, 0xfb, 0xff, 0x07, 0];
     let ack = |blocks: &[u8]| [&PREFIX[..], &[ACK], blocks, &[END]].concat();
     let refused = ChitchatMessage::deserialize(&mut &ack(&bomb)[..]).unwrap_err();
@@ -34,7 +35,7 @@ fn a_message_that_unpacks_to_much_is_refused() {
 }
 
 #[test]
-fn changes_that_no_chitchat_writes_are_refused() {
+fn invalid_deltas_are_rejected() {
     let (a, b) = (id("a"), id("b"));
     let of_a = || node(&a, 0, 5);
     let key = |version| set("k", "v", version);
@@ -66,7 +67,7 @@ fn changes_that_no_chitchat_writes_are_refused() {
 }
 
 #[test]
-fn digests_that_no_chitchat_writes_are_refused() {
+fn invalid_digests_are_rejected() {
     let a = id("a");
     let read = |mentions: &[(&ChitchatId, u64, u64, u64)]| Message::read(&syn("blue", &digest(mentions))).err();
     assert_eq!(read(&[(&a, MAX_NUMBER, MAX_NUMBER, MAX_NUMBER), (&id("b"), 0, 0, 0)]), None);
@@ -79,7 +80,7 @@ fn digests_that_no_chitchat_writes_are_refused() {
 }
 
 #[test]
-fn what_is_written_is_what_was_read() {
+fn messages_round_trip() {
     let (a, b) = (id("a"), id("b"));
     let items = [node(&a, 0, 5), set("k", "v", 6), deleted("l", 7), node(&b, 3, 0), max_version(9)];
     let digest = digest(&[(&a, 5, 0, 7), (&b, 6, 3, 9)]);
@@ -88,16 +89,16 @@ fn what_is_written_is_what_was_read() {
         assert_eq!(message.to_bytes().unwrap(), bytes);
         assert_eq!(message.write().unwrap(), ChitchatMessage::deserialize(&mut &bytes[..]).unwrap());
     }
-    // Texts are looked at by chitchat itself.
+    // chitchat itself checks UTF-8.
     let mut bytes = ack(&[node(&a, 0, 0), set("k", "\u{1}\u{1}", 6)]);
     let value = bytes.windows(2).rposition(|two| two == [1, 1]).unwrap();
     bytes[value] = 0xff;
     assert_eq!(Message::read(&bytes).unwrap().write(), Err(Refusal::Layout));
 }
 
-/// A chitchat that tells a stranger all it knows: the stranger's words are those of a node that knows nothing.
+/// An empty digest makes chitchat reply with its whole state.
 #[tokio::test]
-async fn what_chitchat_says_is_read_whole() {
+async fn real_chitchat_message_is_parsed() {
     const KEYS: usize = 2000;
     let transport = ChannelTransport::default();
     let (talker, stranger) = (SocketAddr::from(([127, 0, 0, 1], 1)), SocketAddr::from(([127, 0, 0, 1], 2)));

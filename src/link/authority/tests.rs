@@ -1,4 +1,4 @@
-//! A CA against what reads and checks its certificates.
+//! Tests of the CA against X.509 parsers and verifiers.
 
 use super::*;
 use crate::{link::certificate::Subject, model::Role};
@@ -13,7 +13,7 @@ fn sign(ca: &Authority, key: &NodeKey, now: Duration) -> Certificate {
 }
 
 #[test]
-fn a_ca_is_the_same_after_it_was_stored() {
+fn ca_round_trips_through_storage() {
     let ca = Authority::make("c1", NOW);
     let read = Authority::from_parts(ca.certificate(), &ca.pkcs8()).unwrap();
     assert_eq!((read.certificate(), read.fingerprint()), (ca.certificate(), ca.fingerprint()));
@@ -25,33 +25,33 @@ fn a_ca_is_the_same_after_it_was_stored() {
 }
 
 #[test]
-fn parts_that_do_not_belong_together_are_refused() {
+fn mismatched_certificate_and_key_are_rejected() {
     let (ca, other) = (Authority::make("c1", NOW), Authority::make("c1", NOW));
     let error = Authority::from_parts(ca.certificate(), &other.pkcs8()).unwrap_err();
-    assert!(error.to_string().contains("for another key"), "{error}");
+    assert!(error.to_string().contains("does not match key"), "{error}");
     let key = NodeKey::generate();
     let leaf = sign(&ca, &key, NOW);
     let error = Authority::from_parts(&leaf.der, key.pkcs8()).unwrap_err();
-    assert!(error.to_string().contains("may not sign others"), "{error}");
+    assert!(error.to_string().contains("not a CA certificate"), "{error}");
     assert!(Authority::from_parts(b"", &ca.pkcs8()).is_err());
     assert!(Authority::from_parts(ca.certificate(), b"").is_err());
 }
 
 #[test]
-fn a_ca_may_sign_leaves_only_and_lasts_ten_years() {
+fn ca_signs_only_leaves_and_lasts_ten_years() {
     let ca = Authority::make("c1", NOW);
     let (_, x509) = X509Certificate::from_der(ca.certificate()).unwrap();
     let constraints = x509.basic_constraints().unwrap().unwrap();
     assert!(constraints.critical && constraints.value.ca);
     assert_eq!(constraints.value.path_len_constraint, Some(0));
     assert_eq!(x509.validity().not_after.timestamp(), (NOW + AUTHORITY_LIFETIME).as_secs().cast_signed());
-    // Two CAs of one cluster have two names.
+    // Two CAs of one cluster have different names.
     let other = Authority::make("c1", NOW);
     assert_ne!(x509.subject(), X509Certificate::from_der(other.certificate()).unwrap().1.subject());
 }
 
 #[test]
-fn a_node_s_certificate_is_for_both_sides_of_tls_and_begins_a_day_ago() {
+fn node_certificate_is_dual_use_and_backdated() {
     let (ca, key) = (Authority::make("c1", NOW), NodeKey::generate());
     let signed = sign(&ca, &key, NOW);
     assert_eq!(signed.key, Some(key.public()));
@@ -61,11 +61,11 @@ fn a_node_s_certificate_is_for_both_sides_of_tls_and_begins_a_day_ago() {
     let usage = x509.extended_key_usage().unwrap().unwrap().value;
     assert!(usage.server_auth && usage.client_auth && !usage.any);
     assert!(!x509.is_ca());
-    assert_ne!(sign(&ca, &key, NOW).fingerprint, signed.fingerprint, "the same serial number twice");
+    assert_ne!(sign(&ca, &key, NOW).fingerprint, signed.fingerprint, "serial number reused");
 }
 
 #[test]
-fn a_remote_identity_cannot_be_a_server() {
+fn remote_identity_is_client_only() {
     let ca = Authority::make("c1", NOW);
     let (made, _) = ca.make_identity("c1", &"alice".parse().unwrap(), Access::Admin, NODE_LIFETIME, NOW).unwrap();
     let (_, x509) = X509Certificate::from_der(&made.der).unwrap();
@@ -74,7 +74,7 @@ fn a_remote_identity_cannot_be_a_server() {
 }
 
 #[test]
-fn a_clock_that_is_far_off_makes_certificates_not_panics() {
+fn extreme_clock_does_not_panic() {
     for now in [Duration::ZERO, Duration::from_secs(LAST_UNIX_S), Duration::MAX] {
         let ca = Authority::make("c1", now);
         assert!(matches!(sign(&ca, &NodeKey::generate(), now).subject, Subject::Node { .. }));
@@ -82,12 +82,12 @@ fn a_clock_that_is_far_off_makes_certificates_not_panics() {
 }
 
 #[test]
-fn a_request_is_for_the_key_that_signed_it() {
+fn request_must_be_signed_by_its_key() {
     let key = NodeKey::generate();
     let csr = request(&key);
     assert_eq!(requested_key(&csr), Ok(key.public()));
 
-    // Another's key in it, of which this node has no private half.
+    // Substitute a public key whose private half this node lacks.
     let other = NodeKey::generate().public();
     let at = csr.windows(32).position(|window| window == key.public().0).unwrap();
     let mut forged = csr.clone();
@@ -103,24 +103,24 @@ fn a_request_is_for_the_key_that_signed_it() {
 }
 
 #[test]
-fn a_private_key_is_not_shown() {
+fn debug_hides_private_key() {
     let ca = Authority::make("c1", NOW);
     assert_eq!(format!("{ca:?}"), format!("ca {}", ca.fingerprint()));
 }
 
 proptest! {
     #[test]
-    fn random_bytes_are_no_request(bytes: Vec<u8>) {
+    fn random_bytes_are_not_a_request(bytes: Vec<u8>) {
         prop_assert!(requested_key(&bytes).is_err());
     }
 
     #[test]
-    fn a_changed_request_is_for_nobody_else(bit: prop::sample::Index) {
+    fn corrupted_request_never_yields_another_key(bit: prop::sample::Index) {
         let key = NodeKey::generate();
         let mut csr = request(&key);
         let bit = bit.index(csr.len() * 8);
         csr[bit / 8] ^= 1 << (bit % 8);
-        // What is around the signed part may be written in more than one way.
+        // The unsigned wrapper has more than one valid encoding.
         prop_assert!(requested_key(&csr).is_err() || requested_key(&csr) == Ok(key.public()), "with bit {} flipped", bit);
     }
 }

@@ -1,4 +1,4 @@
-//! Certificates of both origins, and bytes that are none.
+//! Tests of parsing built-in, external and malformed certificates.
 
 use super::*;
 use crate::link::{
@@ -22,7 +22,7 @@ fn of_our_own(roles: &Roles) -> Certificate {
 }
 
 #[test]
-fn every_mix_of_roles_is_read_as_it_was_signed() {
+fn all_role_combinations_round_trip() {
     for bits in 1..8 {
         let roles = Roles::new((0..3).filter(|bit| bits >> bit & 1 == 1).map(|bit| Role::ALL[bit])).unwrap();
         let certificate = of_our_own(&roles);
@@ -33,7 +33,7 @@ fn every_mix_of_roles_is_read_as_it_was_signed() {
 }
 
 #[test]
-fn remote_identities_are_read_as_they_were_signed() {
+fn remote_identities_round_trip() {
     let ca = Authority::make("c1", NOW);
     for access in [Access::ReadOnly, Access::Admin] {
         let name: IdentityName = "alice".parse().unwrap();
@@ -46,7 +46,7 @@ fn remote_identities_are_read_as_they_were_signed() {
 }
 
 #[test]
-fn certificates_made_by_openssl_say_who_but_neither_cluster_nor_number() {
+fn openssl_certificates_have_no_cluster_or_node_id() {
     let read = |pem: &str| Certificate::parse(&made_by_openssl(pem)[0]).unwrap();
     let d1 = read(include_str!("../testdata/rsa.pem"));
     let roles = Roles::new([Role::Director, Role::RealServer]).unwrap();
@@ -64,7 +64,7 @@ fn certificates_made_by_openssl_say_who_but_neither_cluster_nor_number() {
 }
 
 #[test]
-fn a_wrong_subject_is_refused_with_what_is_wrong() {
+fn bad_subject_is_rejected_with_reason() {
     let expected = [
         "no CN",
         "none of lvs-director",
@@ -86,27 +86,27 @@ fn a_wrong_subject_is_refused_with_what_is_wrong() {
 }
 
 #[test]
-fn a_ca_is_nobody() {
+fn ca_certificate_has_no_subject() {
     assert!(matches!(Certificate::parse(Authority::make("c1", NOW).certificate()), Err(BadCertificate::Subject(_))));
 }
 
 #[test]
-fn what_is_too_long_or_goes_on_is_unreadable() {
+fn oversized_or_trailing_data_is_rejected() {
     let mut der = of_our_own(&Roles::new([Role::Witness]).unwrap()).der;
     der.push(0);
     assert!(matches!(Certificate::parse(&der), Err(BadCertificate::Unreadable(_))));
     der.resize(MAX_CERTIFICATE_BYTES + 1, 0);
-    assert!(Certificate::parse(&der).unwrap_err().to_string().contains("16385 bytes are more than 16384"));
+    assert!(Certificate::parse(&der).unwrap_err().to_string().contains("16385 bytes exceed the limit of 16384"));
 }
 
 proptest! {
     #[test]
-    fn random_bytes_are_no_certificate(bytes: Vec<u8>) {
+    fn random_bytes_are_not_a_certificate(bytes: Vec<u8>) {
         prop_assert!(Certificate::parse(&bytes).is_err());
     }
 
     #[test]
-    fn a_changed_certificate_is_never_a_panic_nor_the_same_certificate(at: prop::sample::Index, byte: u8, cut: prop::sample::Index) {
+    fn corruption_changes_fingerprint_and_never_panics(at: prop::sample::Index, byte: u8, cut: prop::sample::Index) {
         for pem in [include_str!("../testdata/rsa.pem"), include_str!("../testdata/ed25519.pem")] {
             let der = made_by_openssl(pem).remove(0);
             let mut changed = der.clone();

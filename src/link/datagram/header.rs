@@ -1,24 +1,24 @@
-//! What stands before every sealed body, as bytes and back.
+//! Encoding of the cleartext datagram header.
 //!
 //! | field | bytes | |
 //! |---|---|---|
 //! | magic | 4 | `lvsA` |
-//! | version | 1 | 3 |
-//! | kind and form | 1 | 1 gossip, 2 lease; and the [`Form`] in the two top bits |
-//! | key id | 2 | which key of the ring |
-//! | cluster tag | 8 | the first bytes of the cluster id's SHA-256 |
-//! | sender | 8 | node number |
-//! | session | 8 | which start of the sender's process |
-//! | sequence | 8 | which datagram of that session: the nonce |
-//! | to session | 8 | the receiver's session as the sender knows it, 0 for "not yet" |
+//! | version | 1 | `VERSION` |
+//! | kind and form | 1 | 1 gossip, 2 lease; the [`Form`] is in the top two bits |
+//! | key id | 2 | ring key in use |
+//! | cluster tag | 8 | first bytes of the cluster ID's SHA-256 |
+//! | sender | 8 | node ID |
+//! | session | 8 | the sender's process start |
+//! | sequence | 8 | counter within the session; the nonce |
+//! | to session | 8 | the receiver's session as known to the sender, or 0 |
 //! | length | 2 | of the body |
 //!
-//! Numbers are big-endian. What follows is encrypted, and then comes the AEAD's tag of 16 bytes:
+//! Numbers are big-endian. The encrypted payload and a 16-byte AEAD tag follow:
 //!
-//! | form | bits | encrypted | key |
+//! | form | bits | payload | key |
 //! |---|---|---|---|
-//! | paired | `00` | body | of the pair of sessions, see `cipher.rs` |
-//! | signed | `01` | body, the sender's X25519 key of this session (32), its Ed25519 signature (64) | of the sender's session, which all members can derive |
+//! | paired | `00` | body | specific to the pair of sessions |
+//! | signed | `01` | body, X25519 session key (32), Ed25519 signature (64) | specific to the sender's session; all members can derive it |
 //! | notice | `10` | as signed, with an empty body | as signed |
 
 use super::{
@@ -29,7 +29,7 @@ use crate::model::{KeyId, NodeId};
 
 const MAGIC: [u8; 4] = *b"lvsA";
 
-/// What a datagram is about, and so which socket it belongs to.
+/// The protocol that a datagram carries. Each has its own socket.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
     /// chitchat's messages, worker to worker.
@@ -47,14 +47,14 @@ impl Kind {
     }
 }
 
-/// What proves whose a datagram is.
+/// The way a datagram is authenticated.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Form {
-    /// Its key, which only sender and receiver have.
+    /// By a key that only sender and receiver have.
     Paired,
-    /// A signature; it also tells the receiver the sender's key of this session.
+    /// By a signature. The datagram also carries the sender's session key.
     Signed,
-    /// A signature, too. It has no body: it only says which session its sender is in.
+    /// By a signature. The datagram has no body and only announces the sender's session.
     Notice,
 }
 
@@ -87,20 +87,19 @@ impl Form {
     }
 }
 
-/// Who sent a datagram and which of theirs it is. Proven, where [`super::Seal::open`] gives it.
+/// A datagram's sender and position. Authenticated when returned by `open`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Header {
-    /// The sending node.
     pub sender: NodeId,
-    /// Which start of the sender's process: later ones have higher numbers.
+    /// Identifies a start of the sender's process. Later starts have higher numbers.
     pub session: u64,
-    /// Grows by one with each datagram of a session.
+    /// Increments with each datagram of a session.
     pub sequence: u64,
-    /// The receiver's session as the sender knew it.
+    /// The receiver's session as known to the sender.
     pub to_session: u64,
 }
 
-/// All fields but those that are the same in every datagram.
+/// All header fields except the constant ones.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Fields {
     pub kind: Kind,
@@ -112,7 +111,7 @@ pub(super) struct Fields {
 }
 
 impl Fields {
-    /// Begins a datagram.
+    /// Appends the header to `bytes`.
     pub fn write(&self, bytes: &mut Vec<u8>) {
         let Self { kind, form, key, cluster_tag, header, length } = *self;
         bytes.extend_from_slice(&MAGIC);
@@ -124,7 +123,7 @@ impl Fields {
         bytes.extend_from_slice(&length.to_be_bytes());
     }
 
-    /// Reads the beginning of a datagram that came in on the socket of `kind`; costs next to nothing.
+    /// Parses the header of a datagram received on the socket for `kind`. Involves no cryptography.
     pub fn read(kind: Kind, cluster_tag: u64, bytes: &[u8]) -> Result<Self, Rejected> {
         if bytes.len() > MAX_DATAGRAM_BYTES {
             return Err(Rejected::Length);
@@ -157,7 +156,7 @@ impl Fields {
     }
 }
 
-/// What is not yet read of a datagram.
+/// The unread remainder of a datagram.
 struct Rest<'a>(&'a [u8]);
 
 impl Rest<'_> {
@@ -172,7 +171,8 @@ impl Rest<'_> {
     }
 }
 
-/// The first 8 bytes of the cluster id's SHA-256: tells clusters apart that share a network; proves nothing.
+/// The first 8 bytes of the cluster ID's SHA-256. Separates clusters that share a network, but
+/// authenticates nothing.
 pub(super) fn cluster_tag(cluster_id: &str) -> u64 {
     let digest = ring::digest::digest(&ring::digest::SHA256, cluster_id.as_bytes());
     let first = digest.as_ref().first_chunk::<8>().expect("SHA-256 gives 32 bytes");

@@ -1,4 +1,4 @@
-//! What is remembered of one other member: which start of it speaks, what was seen of that, what was last said to it.
+//! Per-peer datagram state: its session, the replay window and the last message sent to it.
 
 use super::{
     cipher::Cipher,
@@ -18,11 +18,11 @@ use std::{
     time::Duration,
 };
 
-/// Most notices to one member at once; one more each [`NOTICE_EVERY`].
+/// Burst of notices per peer. One more is allowed every [`NOTICE_EVERY`].
 const NOTICES: u32 = 10;
 const NOTICE_EVERY: Duration = Duration::from_millis(100);
 
-/// An address, without what makes equal ones differ (IPv4 in IPv6, flow labels).
+/// A socket address in canonical form: no IPv4-mapped IPv6, no flow label.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Place(IpAddr, u16);
 
@@ -32,37 +32,37 @@ impl From<SocketAddr> for Place {
     }
 }
 
-/// See the file's first line. Its size is bounded.
+/// State of one peer, bounded in size.
 pub(super) struct Peer {
     pub place: Place,
     pub key: PublicKey,
-    /// Its present session, as far as it has proven it itself. Their numbers only grow.
+    /// The latest authenticated session. Session numbers only increase.
     pub session: Option<Session>,
     last: Option<LastSaid>,
     notices: Budget,
 }
 
-/// One start of a member's process, and what this node shares with it.
+/// A peer's session and the secrets shared with it.
 pub(super) struct Session {
     /// Never 0.
     pub number: u64,
-    /// Its X25519 key.
+    /// The peer's X25519 public key.
     pub public: [u8; PUBLIC_BYTES],
     shared: Shared,
     window: Window,
-    /// Its latest datagram was for this node's present session, so it has the key of that.
+    /// The peer's latest datagram named this node's current session, so it has our session key.
     knows_us: bool,
-    /// With the ring's keys, as far as they were needed.
+    /// Derived on demand, per ring key.
     ciphers: Vec<(KeyId, Pair)>,
 }
 
-/// What is sealed for a session, and what it seals.
+/// The ciphers for both directions.
 pub(super) struct Pair {
     pub to_it: Cipher,
     pub from_it: Cipher,
 }
 
-/// The last body, the session that it was for, and how it was sealed.
+/// The last message sent, kept for retransmission.
 struct LastSaid {
     body: Vec<u8>,
     to_session: u64,
@@ -70,13 +70,14 @@ struct LastSaid {
 }
 
 impl Session {
-    /// That of a datagram which is proven to be its own.
+    /// Creates a session from an authenticated datagram.
     pub fn new(number: u64, public: [u8; PUBLIC_BYTES], shared: Shared) -> Self {
         let (window, knows_us, ciphers) = Default::default();
         Self { number, public, shared, window, knows_us, ciphers }
     }
 
-    /// Takes note of one of its datagrams that is proven, and whether that was for this node's present session. Later ones know better.
+    /// Records an authenticated datagram and whether it named this node's current session. The
+    /// highest sequence number wins.
     pub fn heard(&mut self, sequence: u64, for_us: bool) {
         if self.window.is_latest(sequence) {
             self.knows_us = for_us;
@@ -84,7 +85,7 @@ impl Session {
         self.window.mark(sequence);
     }
 
-    /// The ciphers under a key of the ring, derived with `derive` if they have not been yet.
+    /// Returns the ciphers for a ring key, calling `derive` on first use.
     pub fn ciphers(&mut self, key: KeyId, derive: impl FnOnce(&Shared) -> Pair) -> &Pair {
         let known = self.ciphers.iter().position(|(id, _)| *id == key).unwrap_or_else(|| {
             if self.ciphers.len() >= MAX_KEYS {
@@ -102,46 +103,45 @@ impl Peer {
         Self { place, key, session: None, last: None, notices: Budget::default() }
     }
 
-    /// The number of its present session; 0 before it has spoken.
+    /// The current session number, or 0 before the first datagram.
     pub fn session(&self) -> u64 {
         self.session.as_ref().map_or(0, |session| session.number)
     }
 
-    /// Whether a datagram may be new. What is not cannot become it by being genuine, and is not worth a cipher: a flood of recorded datagrams costs
-    /// nothing.
+    /// Rejects replays before decryption, so that a flood of recorded datagrams is cheap.
     ///
     /// # Errors
-    /// Why not.
+    /// The datagram is from an old session or was already received.
     pub fn may_be_new(&self, header: &Header) -> Result<(), Rejected> {
         match &self.session {
             Some(present) if header.session < present.number => Err(Rejected::OldSession(header.sender)),
             Some(present) if header.session == present.number && !present.window.is_new(header.sequence) => {
                 Err(Rejected::Replayed(header.sender))
             }
-            // No session has this number: it says "not known".
+            // 0 means "unknown" and is never a real session.
             None if header.session == 0 => Err(Rejected::OldSession(header.sender)),
             Some(_) | None => Ok(()),
         }
     }
 
-    /// Whether it is beyond all that was heard of this member.
+    /// True if the datagram is newer than all received from this peer.
     pub fn is_latest(&self, header: &Header) -> bool {
         self.session.as_ref().is_none_or(|present| {
             header.session > present.number || (header.session == present.number && present.window.is_latest(header.sequence))
         })
     }
 
-    /// The form for the next body.
+    /// The form to use for the next message.
     pub fn form(&self) -> Form {
         if self.session.as_ref().is_some_and(|session| session.knows_us) { Form::Paired } else { Form::Signed }
     }
 
-    /// The ring has changed.
+    /// Drops cached ciphers after the key ring has changed.
     pub fn forget_ciphers(&mut self) {
         self.session.iter_mut().for_each(|session| session.ciphers.clear());
     }
 
-    /// Remembers what was said.
+    /// Keeps a sent message for retransmission.
     pub fn said(&mut self, said: &[u8], form: Form) {
         let to_session = self.session();
         let last = self.last.get_or_insert_with(|| LastSaid { body: Vec::new(), to_session, form });
@@ -150,8 +150,9 @@ impl Peer {
         last.body.extend_from_slice(said);
     }
 
-    /// What this member, now that it has sent a notice, cannot have taken: it was for an earlier start of it, or sealed with a key that it does not
-    /// have. Once: it is sent in signed form then.
+    /// After a notice, returns the last message if the peer cannot have read it: it was for an
+    /// earlier session, or used a pair key that the peer lacks. It is returned once, and must be
+    /// resent in signed form.
     pub fn missed(&mut self) -> Option<&[u8]> {
         let present = self.session.as_ref()?;
         let unread = |last: &LastSaid| last.form == Form::Paired && !present.knows_us;
@@ -160,13 +161,13 @@ impl Peer {
         Some(&last.body)
     }
 
-    /// Whether one more notice may be sent to it.
+    /// Takes one notice from the rate limit.
     pub fn may_notify(&mut self, now: BootInstant) -> bool {
         self.notices.take(now)
     }
 }
 
-/// So many at once, and one more in each interval.
+/// A token bucket.
 #[derive(Clone, Copy)]
 struct Budget {
     left: u32,
@@ -199,7 +200,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn notices_are_ten_at_once_and_ten_a_second() {
+    fn notices_allow_burst_of_ten_then_ten_per_second() {
         let at = |millis| BootInstant::from_boot(Duration::from_millis(millis));
         let mut budget = Budget::default();
         let count = |budget: &mut Budget, now| (0..100).filter(|_| budget.take(now)).count();
@@ -211,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_address_in_other_words_is_the_same_place() {
+    fn ipv4_mapped_address_is_canonicalised() {
         let place = |text: &str| Place::from(text.parse::<SocketAddr>().unwrap());
         assert_eq!(place("[::ffff:192.0.2.1]:7400"), place("192.0.2.1:7400"));
         assert_ne!(place("192.0.2.1:7401"), place("192.0.2.1:7400"));

@@ -1,4 +1,4 @@
-//! Why datagrams are thrown away or not sent, how often, and how often a line in the log is due about it.
+//! Reasons for dropping or not sending a datagram, with counters and log throttling.
 
 use super::size::{MAX_BODY_BYTES, VERSION};
 use crate::{
@@ -8,50 +8,44 @@ use crate::{
 };
 use std::{net::SocketAddr, time::Duration};
 
-/// Why a datagram is thrown away. In the order in which it is looked at: what costs more comes later.
+/// Reasons for dropping a datagram, in the order checked: cheapest first.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Rejected {
-    /// Shorter than its envelope, longer than a datagram may be, or not as long as it says.
+    /// Too short, too long, or inconsistent with its length field.
     #[error("datagram has the wrong length")]
     Length,
-    /// Not an agent's datagram.
     #[error("datagram is not from an lvs-agent")]
     Magic,
-    /// An agent's, but of a version this one does not speak.
-    #[error("datagram is of version {0}, this agent speaks version {VERSION}: upgrade the older of the two")]
+    #[error("datagram has version {0}, but this agent uses version {VERSION}: upgrade the older agent")]
     Version(u8),
-    /// It belongs to another socket.
-    #[error("datagram is of another kind ({0}): a node's gossip and guard addresses are mixed up")]
+    /// It belongs to the other socket.
+    #[error("datagram has the wrong kind ({0}): a node's gossip and guard addresses are swapped")]
     Kind(u8),
-    /// From a node of another cluster.
     #[error("datagram is from another cluster")]
     Cluster,
-    /// From nobody that is a member, as far as this node knows.
-    #[error("datagram is from {0}, which is no other member of this cluster")]
+    /// The sender is not in this node's member list.
+    #[error("datagram is from {0}, which is not a peer in this cluster")]
     Sender(NodeId),
-    /// From another address than the member's.
-    #[error("datagram says it is from {0} but comes from another address")]
+    #[error("datagram claims to be from {0} but has a different source address")]
     Address(NodeId),
-    /// Sealed with a key that this node does not have.
-    #[error("datagram is sealed with {0}, which this node does not have")]
+    #[error("datagram is encrypted with {0}, which this node does not have")]
     Key(KeyId),
-    /// From an earlier start of the sender.
-    #[error("datagram is from an earlier start of {0}: it was recorded, or that node's clock and data directory went back")]
+    #[error("datagram is from an old session of {0}: it was replayed, or that node's clock and data directory were rolled back")]
     OldSession(NodeId),
-    /// Seen before, or too far behind those that were.
-    #[error("datagram of {0} was seen before")]
+    /// Already received, or older than the replay window.
+    #[error("datagram from {0} is a duplicate")]
     Replayed(NodeId),
-    /// Not sealed with the key that it names, or changed on the way.
-    #[error("datagram that says it is from {0} is forged or damaged")]
+    /// Decryption failed.
+    #[error("datagram claiming to be from {0} is forged or corrupt")]
     Forged(NodeId),
-    /// Sealed by a member, but not by the one that it says.
-    #[error("datagram that says it is from {0} is not signed by it: another member forged it")]
+    /// Encrypted by a member, but not by the claimed sender.
+    #[error("datagram claiming to be from {0} has a bad signature: another member forged it")]
     Signature(NodeId),
-    /// The session key that it says is one with which there is no secret.
-    #[error("datagram of {0} offers a session key with which everybody's secret is the same: its agent is not an honest one")]
+    /// The session key is a low-order point, which yields no secret.
+    #[error("datagram from {0} offers a low-order session key: that agent may be compromised")]
     SessionKey(NodeId),
-    /// For another start of this node, or of another of the sender, and not to be answered.
-    #[error("datagram of {0} is for another start of this node, or of a start of that node that has not shown itself")]
+    /// It belongs to another pair of sessions, and no notice is due.
+    #[error("datagram from {0} is for another session of this node, or from an unknown session")]
     NotForThisStart(NodeId),
 }
 
@@ -78,48 +72,45 @@ impl Rejected {
     }
 }
 
-/// Why a body is not sent.
+/// Reasons for not sending a message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Unsent {
-    /// It is too long for one datagram.
     #[error("message of {0} bytes does not fit into one datagram (at most {MAX_BODY_BYTES})")]
     TooLong(usize),
-    /// There is no key to seal with: the cluster's state is not known yet.
-    #[error("there is no gossip key to seal with yet")]
+    /// The replicated state has not supplied a key yet.
+    #[error("no gossip key is available yet")]
     NoKey,
-    /// No member is registered there.
-    #[error("no other member is at {0}")]
+    #[error("no peer has the address {0}")]
     NotAMember(SocketAddr),
 }
 
-/// How many datagrams were thrown away, by reason.
+/// Dropped datagrams, counted by reason.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Rejections([u64; REASONS]);
 
 impl Rejections {
-    /// For one reason, whatever number or node it names.
+    /// The count for one reason, ignoring the variant's payload.
     pub fn of(&self, why: Rejected) -> u64 {
         self.0[why.index()]
     }
 
-    /// For all reasons.
     pub fn total(&self) -> u64 {
         self.0.iter().sum()
     }
 }
 
-/// News of a member takes moments: at a join, and at each start until the worker has told the guard. A sender that is no member is worth a line only
-/// after so long.
+/// Non-member senders are logged only after this long. Membership changes take a moment to arrive:
+/// after a join, and at startup until the worker has updated the guard.
 const NEWS_TRAVEL: Duration = Duration::from_secs(5);
-/// Strangers that are so far apart are not the same ones.
+/// A pause this long in non-member traffic restarts the grace period.
 const STRANGERS_GONE: Duration = Duration::from_secs(10);
 
-/// Counts, and says when a line is due.
+/// Counts rejections and throttles logging them.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Refusals {
     pub counts: Rejections,
     lines: [Repeat; REASONS],
-    /// When senders that are no members were first and last heard, without a long pause between.
+    /// First and last arrival in the current run of datagrams from non-members.
     strangers: Option<(BootInstant, BootInstant)>,
 }
 
@@ -129,7 +120,7 @@ impl Refusals {
         *count = count.saturating_add(1);
     }
 
-    /// The count so far if a line is due; the next one then is due in a minute.
+    /// Returns the count if it should be logged now, at most once a minute.
     pub fn line_due(&mut self, why: Rejected, now: BootInstant) -> Option<u64> {
         if let Rejected::Sender(_) = why {
             let first = self.strangers.filter(|(_, last)| now < *last + STRANGERS_GONE).map_or(now, |(first, _)| first);
@@ -147,11 +138,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sender_that_is_no_member_is_worth_a_line_only_when_it_goes_on() {
+    fn non_member_is_logged_only_if_it_persists() {
         let mut refusals = Refusals::default();
         let begin = BootInstant::from_boot(Duration::from_secs(1000));
         let due = |seconds| refusals.line_due(Rejected::Sender(NodeId(9)), begin + Duration::from_secs(seconds)).is_some();
-        // A newcomer, of whom this node hears a moment later; then one that goes on.
+        // First a node that has just joined, then a persistent sender.
         assert_eq!([0, 1, 4, 20, 24, 25, 26].map(due), [false, false, false, false, false, true, false]);
     }
 }

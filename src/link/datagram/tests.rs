@@ -1,4 +1,4 @@
-//! Nodes that seal for each other, with attackers and a bad network between them.
+//! Tests of datagram encryption between nodes.
 
 mod attacks;
 mod network;
@@ -11,7 +11,7 @@ use std::time::Duration;
 
 const NOW: BootInstant = BootInstant::from_boot(Duration::from_secs(100));
 
-/// The key with this seed, in the form that *ring* writes (RFC 5958).
+/// The key for this seed, in *ring*'s PKCS#8 format (RFC 5958).
 fn key_of(seed: u8) -> Arc<NodeKey> {
     let seed = [seed; 32];
     let pair = Ed25519KeyPair::from_seed_unchecked(&seed).unwrap();
@@ -33,14 +33,14 @@ fn members(ids: &[u64]) -> BTreeMap<NodeId, (SocketAddr, PublicKey)> {
     ids.iter().map(|id| (NodeId(*id), (addr(*id), key_of(u8::try_from(*id).unwrap()).public()))).collect()
 }
 
-/// Node `id` of three, at its start number `session`.
+/// Node `id` of a three-node cluster, in session `session`.
 fn node(id: u64, session: u64) -> Seal {
     let seal = seal_as(id, session, Kind::Lease, "blue");
     seal.update(&ring(&[1], 1), &members(&[1, 2, 3]));
     seal
 }
 
-/// The same with another kind or cluster, and before it knows anybody. Each start has a key of its own, the same in every run.
+/// A node without keys or members. Its session key is deterministic.
 fn seal_as(id: u64, session: u64, kind: Kind, cluster_id: &str) -> Seal {
     let [number, start] = [id, session].map(|number| u8::try_from(number % 251).unwrap());
     let mut secret = [start; 32];
@@ -48,7 +48,7 @@ fn seal_as(id: u64, session: u64, kind: Kind, cluster_id: &str) -> Seal {
     Seal::with(SessionKey::from_bytes(&secret), kind, cluster_id, NodeId(id), session, key_of(number))
 }
 
-/// What `to` makes of a datagram: the body, or what it answers.
+/// An owned copy of `Opened`.
 #[derive(PartialEq, Eq, Debug)]
 enum Got {
     Body(Vec<u8>),
@@ -72,11 +72,11 @@ fn deliver_at(now: BootInstant, to: &Seal, from: SocketAddr, datagram: &[u8]) ->
 fn answer(got: Result<Got, Rejected>) -> Vec<u8> {
     match got {
         Ok(Got::Answer(datagram)) => datagram,
-        other => panic!("no answer but {other:?}"),
+        other => panic!("expected a reply, got {other:?}"),
     }
 }
 
-/// Nodes 1 and 2, each of which knows the other's session.
+/// Nodes 1 and 2 after exchanging sessions.
 fn paired() -> (Seal, Seal) {
     let (a, b) = (node(1, 10), node(2, 20));
     let notice = answer(deliver(&b, addr(1), &a.seal(addr(2), b"hello").unwrap()));
@@ -91,7 +91,7 @@ fn form(datagram: &[u8]) -> Form {
 }
 
 #[test]
-fn the_first_word_costs_one_round_trip_more_and_the_answer_none() {
+fn first_message_costs_one_extra_round_trip() {
     let (a, b) = paired();
     let reply = b.seal(addr(1), b"yes").unwrap();
     assert_eq!(deliver(&a, addr(2), &reply), Ok(Got::Body(b"yes".to_vec())));
@@ -101,7 +101,7 @@ fn the_first_word_costs_one_round_trip_more_and_the_answer_none() {
 }
 
 #[test]
-fn a_member_that_restarts_is_heard_at_once_and_hears_the_last_word_again() {
+fn restarted_member_gets_last_message_again() {
     let (a, b) = paired();
     let recorded: Vec<Vec<u8>> = (0..5).map(|i| a.seal(addr(2), &[i]).unwrap()).collect();
     let restarted = node(2, 21);
@@ -111,22 +111,24 @@ fn a_member_that_restarts_is_heard_at_once_and_hears_the_last_word_again() {
     assert_eq!(deliver(&restarted, addr(1), &again), Ok(Got::Body(vec![4])));
     assert_eq!(deliver(&restarted, addr(1), &again), Err(Rejected::Replayed(NodeId(1))));
     for old in &recorded {
-        // They are sealed with the former start's key, so nothing is tried, and nothing answered: later ones have been heard.
+        // These use the old pair key and are not the latest, so they are neither decrypted nor
+        // answered.
         assert_eq!(deliver(&restarted, addr(1), old), Err(Rejected::NotForThisStart(NodeId(1))));
     }
-    // Its former self is not it any more.
+    // The old session is no longer accepted.
     let late = b.seal(addr(1), b"late").unwrap();
     assert_eq!(deliver(&a, addr(2), &late), Err(Rejected::OldSession(NodeId(2))));
 }
 
 #[test]
-fn a_flood_of_recorded_datagrams_has_a_bounded_answer_and_stops_nobody() {
+fn replay_flood_gets_bounded_replies() {
     let (a, _) = paired();
     let recorded: Vec<Vec<u8>> = (0..500).map(|_| a.seal(addr(2), b"ask").unwrap()).collect();
     let restarted = node(2, 21);
     let answers = recorded.iter().filter(|old| matches!(deliver(&restarted, addr(1), old), Ok(Got::Answer(_)))).count();
     assert_eq!(answers, 10);
-    // The next notice, a tenth of a second later, goes to the genuine newest datagram, and everything recorded is refused unread.
+    // After 100 ms the genuine datagram gets a notice, and all replays are rejected without
+    // decryption.
     let genuine = a.seal(addr(2), b"ask").unwrap();
     let later = NOW + Duration::from_millis(100);
     let notice = answer(deliver_at(later, &restarted, addr(1), &genuine));
@@ -140,11 +142,11 @@ fn a_flood_of_recorded_datagrams_has_a_bounded_answer_and_stops_nobody() {
 }
 
 #[test]
-fn a_notice_that_teaches_nothing_is_not_answered() {
+fn redundant_notice_is_not_answered() {
     let (a, b) = paired();
     let notice = |seal: &Seal| seal.inner().envelope(Form::Notice, NodeId(1), &[]).unwrap();
     assert_eq!(deliver(&a, addr(2), &notice(&b)), Ok(Got::Nothing));
-    // For an earlier start of node 1: of the present one of node 2, and of one that node 1 has not heard of.
+    // Notices for an old session of node 1, from node 2's current session and from an unknown one.
     for session in [20, 21] {
         let from = node(2, session);
         answer(deliver(&from, addr(1), &node(1, 9).seal(addr(2), b"hello").unwrap()));
@@ -154,7 +156,7 @@ fn a_notice_that_teaches_nothing_is_not_answered() {
 }
 
 #[test]
-fn every_wrong_thing_has_its_reason() {
+fn each_corruption_has_its_own_rejection() {
     let (a, b) = paired();
     let good = a.seal(addr(2), b"ask").unwrap();
     let with = |at: usize, to: u8| {
@@ -168,7 +170,7 @@ fn every_wrong_thing_has_its_reason() {
     assert_eq!(with(7, 3), Err(Rejected::Key(KeyId(3))));
     assert_eq!(with(8, 0), Err(Rejected::Cluster));
     assert_eq!(with(23, 9), Err(Rejected::Sender(NodeId(9))));
-    // Nobody may speak in this node's own name.
+    // The receiver's own ID is not a valid sender.
     assert_eq!(with(23, 2), Err(Rejected::Sender(NodeId(2))));
     assert_eq!(with(23, 3), Err(Rejected::Address(NodeId(3))));
     assert_eq!(with(31, 9), Err(Rejected::OldSession(NodeId(1))));
@@ -183,9 +185,9 @@ fn every_wrong_thing_has_its_reason() {
 }
 
 #[test]
-fn a_member_cannot_speak_for_another() {
+fn member_cannot_impersonate_another() {
     let (_, b) = paired();
-    // Node 3 knows the ring, and could even send from node 1's address.
+    // Node 3 has the ring keys and can spoof node 1's address.
     let forger = Seal::new(Kind::Lease, "blue", NodeId(1), 11, key_of(3));
     forger.update(&ring(&[1], 1), &members(&[1, 2, 3]));
     for form in [Form::Signed, Form::Notice] {
@@ -193,14 +195,14 @@ fn a_member_cannot_speak_for_another() {
         let forged = forger.inner().envelope(form, NodeId(2), body).unwrap();
         assert_eq!(deliver(&b, addr(1), &forged), Err(Rejected::Signature(NodeId(1))));
     }
-    // The genuine one is not disturbed by the forged higher session.
+    // The forged higher session does not displace the genuine one.
     assert_eq!(b.session_of(NodeId(1)), Some(10));
 }
 
 #[test]
-fn other_receivers_kinds_and_clusters_take_nothing() {
+fn wrong_receiver_kind_or_cluster_is_rejected() {
     let (a, b) = (node(1, 10), node(2, 20));
-    // It knows node 2's session already, but not that node 2 knows its own.
+    // Node 1 learns node 2's session, but not that node 2 knows its own.
     deliver(&a, addr(2), &b.seal(addr(1), b"hello").unwrap()).unwrap();
     let signed = a.seal(addr(2), b"ask").unwrap();
     let (c, d) = paired();
@@ -214,16 +216,16 @@ fn other_receivers_kinds_and_clusters_take_nothing() {
             assert_eq!(deliver(&other, addr(1), good), Err(why));
         }
     }
-    // Node 3 has the same session as node 2, and the datagram is sent on with its source forged.
+    // Redirect the datagram, with a spoofed source, to node 3, which has node 2's session number.
     assert_eq!(deliver(&node(3, 20), addr(1), &signed), Err(Rejected::Forged(NodeId(1))));
-    // A member that opened it seals it again, signature and all, for another.
+    // A member decrypts it and re-encrypts it, including the signature, for another node.
     let mut opened = signed.clone();
     let Ok(Opened::Body { header, .. }) = b.open(addr(1), &mut opened, NOW) else { panic!("it is for node 2") };
     opened.truncate(opened.len() - TAG_BYTES);
     let cipher = Cipher::for_all(&Secret::new([1; 32]), "blue", Kind::Lease, NodeId(1), 10);
     cipher.seal(NodeId(3), &header, HEADER_BYTES, &mut opened);
     assert_eq!(deliver(&node(3, 20), addr(1), &opened), Err(Rejected::Signature(NodeId(1))));
-    // A paired one is nothing to node 3 even where it has sessions of the same numbers with node 1.
+    // Node 3 cannot open a paired datagram, even with identical session numbers.
     let paired = c.seal(addr(2), b"ask").unwrap();
     let third = node(3, 20);
     let notice = answer(deliver(&third, addr(1), &c.seal(addr(3), b"hello").unwrap()));
@@ -234,7 +236,7 @@ fn other_receivers_kinds_and_clusters_take_nothing() {
 }
 
 #[test]
-fn without_a_key_nothing_is_sent_or_taken() {
+fn nothing_is_sent_or_accepted_without_a_key() {
     let (a, b) = paired();
     let good = a.seal(addr(2), b"ask").unwrap();
     b.update(&KeyRing::default(), &members(&[1, 2, 3]));
@@ -247,7 +249,7 @@ fn without_a_key_nothing_is_sent_or_taken() {
 }
 
 #[test]
-fn a_rotation_loses_no_datagram_and_ends_the_old_key() {
+fn rotation_loses_nothing_and_revokes_old_key() {
     let (a, b) = paired();
     let all = members(&[1, 2, 3]);
     let mut last = Vec::new();
@@ -266,7 +268,7 @@ fn a_rotation_loses_no_datagram_and_ends_the_old_key() {
 }
 
 #[test]
-fn whoever_is_removed_is_not_heard_from_that_moment_and_others_are_not_disturbed() {
+fn removed_member_is_rejected_immediately() {
     let (a, b) = paired();
     let (before, after) = (a.seal(addr(2), b"1").unwrap(), a.seal(addr(2), b"2").unwrap());
     b.update(&ring(&[1], 1), &members(&[1, 2]));
@@ -278,14 +280,14 @@ fn whoever_is_removed_is_not_heard_from_that_moment_and_others_are_not_disturbed
 }
 
 #[test]
-fn a_member_with_a_new_key_or_address_is_heard_by_these_only() {
+fn new_key_and_address_replace_the_old() {
     let (a, b) = paired();
     let old = a.seal(addr(2), b"1").unwrap();
     let mut all = members(&[1, 2, 3]);
     all.insert(NodeId(1), (addr(7), key_of(7).public()));
     b.update(&ring(&[1], 1), &all);
     assert_eq!(deliver(&b, addr(1), &old), Err(Rejected::Address(NodeId(1))));
-    // What it sealed with its former key's session cannot be opened any more; its notice tells whoever is there now.
+    // The old key's session is gone, so the datagram only triggers a notice.
     assert_eq!(form(&answer(deliver(&b, addr(7), &old))), Form::Notice);
     let signed = a.inner().envelope(Form::Signed, NodeId(2), b"1").unwrap();
     assert_eq!(deliver(&b, addr(7), &signed), Err(Rejected::Signature(NodeId(1))));
@@ -297,7 +299,7 @@ fn a_member_with_a_new_key_or_address_is_heard_by_these_only() {
 }
 
 #[test]
-fn a_body_that_fills_a_datagram_passes_and_one_byte_more_does_not() {
+fn body_size_limit_is_exact() {
     let (a, b) = paired();
     let body = vec![1; MAX_BODY_BYTES];
     let bytes = a.inner().envelope(Form::Signed, NodeId(2), &body).unwrap();
@@ -311,7 +313,7 @@ fn a_body_that_fills_a_datagram_passes_and_one_byte_more_does_not() {
 }
 
 #[test]
-fn a_line_in_the_log_is_due_once_a_minute_for_each_reason() {
+fn rejections_log_once_a_minute_per_reason() {
     let b = node(2, 20);
     let at = |seconds| NOW + Duration::from_secs(seconds);
     for _ in 0..3 {
@@ -323,9 +325,10 @@ fn a_line_in_the_log_is_due_once_a_minute_for_each_reason() {
     assert_eq!(b.line_due(Rejected::Length, at(60)), Some(3));
 }
 
-/// Bodies as they were made with other implementations of RFC 5869, RFC 7748, RFC 8032 and AES-GCM.
+/// The expected payloads come from independent implementations of RFC 5869, RFC 7748, RFC 8032 and
+/// AES-GCM.
 #[test]
-fn the_layout_on_the_wire_stays() {
+fn wire_layout_is_stable() {
     let (a, _) = paired();
     let signed = a.inner().envelope(Form::Signed, NodeId(2), b"hi").unwrap();
     let notice = a.inner().envelope(Form::Notice, NodeId(2), b"").unwrap();
@@ -353,7 +356,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn what_is_sealed_is_opened_once(bodies in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..MAX_BODY_BYTES), 1..20), order: prop::sample::Index) {
+    fn each_datagram_is_accepted_once(bodies in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..MAX_BODY_BYTES), 1..20), order: prop::sample::Index) {
         let (a, b) = paired();
         let mut datagrams: Vec<_> = bodies.iter().map(|body| (body, a.seal(addr(2), body).unwrap())).collect();
         let middle = order.index(datagrams.len());
@@ -367,7 +370,7 @@ proptest! {
     }
 
     #[test]
-    fn no_changed_or_cut_datagram_is_taken(
+    fn corrupt_or_truncated_datagram_is_rejected(
         body in prop::collection::vec(any::<u8>(), 0..100), bit: prop::sample::Index, end: prop::sample::Index, signed: bool
     ) {
         let (a, b) = paired();
@@ -376,16 +379,16 @@ proptest! {
         let mut changed = good.clone();
         let bit = bit.index(good.len() * 8);
         changed[bit / 8] ^= 1 << (bit % 8);
-        // In another session's name it may have a notice sent to the member, which is all that a header can do.
+        // A corrupted session number can at most trigger a notice.
         let came = deliver(&b, addr(1), &changed);
         prop_assert!(came.is_err() || matches!(&came, Ok(Got::Answer(notice)) if Form::Notice == self::form(notice)), "{came:?}");
         prop_assert_eq!(deliver(&b, addr(1), &good[..end.index(good.len())]), Err(Rejected::Length));
-        // And none of it keeps the genuine one out.
+        // The genuine datagram is still accepted.
         prop_assert_eq!(deliver(&b, addr(1), &good), Ok(Got::Body(body)));
     }
 
     #[test]
-    fn random_bytes_are_refused_and_counted(bytes: Vec<u8>, from in 1_u64..9, genuine_head: bool) {
+    fn random_bytes_are_rejected_and_counted(bytes: Vec<u8>, from in 1_u64..9, genuine_head: bool) {
         let (a, b) = paired();
         let mut bytes = bytes;
         if genuine_head {

@@ -1,21 +1,20 @@
-//! Which datagrams of one session have been seen, so that none is taken twice (RFC 4303 §3.4.3).
+//! Anti-replay window over a session's sequence numbers (RFC 4303 §3.4.3).
 
-/// How far a datagram may fall behind later ones: a network that reorders does so by a few.
+/// Maximum reordering tolerated. Real networks reorder by only a few datagrams.
 const WIDTH: u64 = 128;
 
-/// The sequence numbers seen of one session.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Window {
-    /// The least number beyond all that were seen.
+    /// One more than the highest sequence number seen.
     next: u64,
     /// Bit `i` is number `next - 1 - i`.
     seen: u128,
 }
 
 impl Window {
-    /// Whether `sequence` was neither seen nor is too far behind to tell.
+    /// True if `sequence` is unseen and not older than the window.
     pub fn is_new(&self, sequence: u64) -> bool {
-        // The last number of all has no next one, so it is nobody's.
+        // `u64::MAX` has no successor, so it is never valid.
         sequence < u64::MAX
             && match self.next.checked_sub(sequence) {
                 None | Some(0) => true,
@@ -23,12 +22,12 @@ impl Window {
             }
     }
 
-    /// Whether `sequence` is beyond all that were seen.
+    /// True if `sequence` is higher than all seen.
     pub fn is_latest(&self, sequence: u64) -> bool {
         sequence >= self.next
     }
 
-    /// Takes note of a number that is new.
+    /// Records a new sequence number.
     pub fn mark(&mut self, sequence: u64) {
         if self.is_latest(sequence) {
             let by = (sequence - self.next).saturating_add(1);
@@ -47,9 +46,9 @@ mod tests {
     use std::collections::BTreeSet;
 
     proptest! {
-        /// The twin remembers every number.
+        /// The reference model remembers every number.
         #[test]
-        fn the_window_never_takes_a_number_twice_and_refuses_only_what_is_seen_or_far_behind(
+        fn window_matches_reference_model(
             steps in prop::collection::vec((0_u64..400, prop::bool::weighted(0.05)), 1..300), base in prop_oneof![Just(0), any::<u64>()]
         ) {
             let (mut window, mut twin) = (Window::default(), BTreeSet::new());
@@ -69,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn the_greatest_number_is_no_overflow() {
+    fn maximum_sequence_does_not_overflow() {
         let mut window = Window::default();
         window.mark(u64::MAX - 1);
         assert!(!window.is_new(u64::MAX - 1) && !window.is_new(u64::MAX) && !window.is_new(0));

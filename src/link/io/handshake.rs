@@ -1,4 +1,4 @@
-//! TLS over a TCP connection, and the certificate of the other side. The caller sets the deadline.
+//! TLS handshakes over TCP, with readable errors. The caller sets the timeout.
 
 use crate::link::{
     certificate::Certificate,
@@ -10,29 +10,27 @@ use time::OffsetDateTime;
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-/// An encrypted connection.
 pub type TlsStream = tokio_rustls::TlsStream<TcpStream>;
 
-/// Connects as a client. The other side has proved the certificate that is given back. Whether it takes *our* certificate is not known yet: in
-/// TLS 1.3 it says so only with its first answer, and the first read then fails; put that error through [`explain`].
+/// Connects as a client and returns the server's verified certificate.
+///
+/// In TLS 1.3 a rejected client certificate only shows as an error on the first read. Pass that
+/// error through [`explain`].
 ///
 /// # Errors
-/// The handshake's, in words that name the cause: an unknown CA, an expired certificate, this machine's clock.
+/// A handshake failure, with its cause: an unknown CA, an expired certificate, a wrong clock.
 pub async fn connect(stream: TcpStream, credentials: &Credentials) -> io::Result<(TlsStream, Certificate)> {
     let seen = Arc::new(PeerLeaf::default());
     let name = ServerName::try_from("node.lvs-agent").expect("this is a DNS name");
     let connector = TlsConnector::from(credentials.client_noting(&seen));
     let stream = connector.connect(name, stream).await.map_err(|error| explained(error, &seen))?;
     let peer = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
-    let peer = peer.ok_or_else(|| unusable("it has shown no certificate"))?;
+    let peer = peer.ok_or_else(|| unusable("it presented no certificate"))?;
     let peer = Certificate::parse(peer).map_err(|error| unusable(&error.to_string()))?;
     Ok((stream.into(), peer))
 }
 
-/// Accepts as a server. `None`: the client has no certificate.
-///
-/// # Errors
-/// As [`connect`].
+/// Accepts as a server. Returns the client's certificate, if it presented one.
 pub async fn accept(stream: TcpStream, credentials: &Credentials) -> io::Result<(TlsStream, Option<Certificate>)> {
     let seen = Arc::new(PeerLeaf::default());
     let acceptor = TlsAcceptor::from(credentials.server_noting(&seen));
@@ -42,13 +40,13 @@ pub async fn accept(stream: TcpStream, credentials: &Credentials) -> io::Result<
     Ok((stream.into(), peer))
 }
 
-/// The same error in words that name the cause, if it is TLS's; any other error stays as it is. For reads and writes after [`connect`].
+/// Rewrites a TLS error to name its cause. Use it for reads and writes after [`connect`].
 pub fn explain(error: io::Error) -> io::Error {
     explained(error, &PeerLeaf::default())
 }
 
 fn unusable(why: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("the other side cannot be told who it is: {why}"))
+    io::Error::new(io::ErrorKind::InvalidData, format!("cannot identify the peer: {why}"))
 }
 
 fn explained(error: io::Error, seen: &PeerLeaf) -> io::Error {
@@ -57,11 +55,11 @@ fn explained(error: io::Error, seen: &PeerLeaf) -> io::Error {
         Some(tls) => io::Error::new(error.kind(), words(tls, seen)),
         None if error.kind() == io::ErrorKind::UnexpectedEof => io::Error::new(
             error.kind(),
-            "the other side has closed the connection in the TLS handshake: is it an lvs-agent's port?",
+            "the peer closed the connection during the TLS handshake: check that this is an lvs-agent port",
         ),
         None if error.kind() == io::ErrorKind::ConnectionReset => io::Error::new(
             error.kind(),
-            "the other side has cut the connection off before TLS: too many attempts from here have failed lately (wait a minute), or its agent is stopping",
+            "the peer reset the connection before TLS: too many recent attempts from this address failed (wait a minute), or its agent is stopping",
         ),
         None => error,
     }
@@ -71,66 +69,66 @@ fn words(error: &Error, seen: &PeerLeaf) -> String {
     match error {
         Error::InvalidCertificate(why) => refusal(why, seen),
         Error::AlertReceived(alert) => refused(*alert),
-        Error::InvalidMessage(_) => "the other side does not use TLS: another program's port, or an older lvs-agent".to_owned(),
-        Error::PeerIncompatible(_) => "the other side does not support TLS 1.3".to_owned(),
+        Error::InvalidMessage(_) => "the peer does not use TLS: this is another program's port, or an older lvs-agent".to_owned(),
+        Error::PeerIncompatible(_) => "the peer does not support TLS 1.3".to_owned(),
         Error::General(why) if why.contains("no server certificate") => "this node has no certificate yet".to_owned(),
-        other => format!("TLS with the other side fails: {other}"),
+        other => format!("TLS error: {other}"),
     }
 }
 
-/// Why this side does not trust the other side's certificate.
+/// Explains why this side rejected the peer's certificate.
 fn refusal(why: &CertificateError, seen: &PeerLeaf) -> String {
     let shown = seen.describe();
     match why {
         CertificateError::UnknownIssuer => {
-            format!("its certificate is of another cluster's CA, or of one that is not trusted any more ({shown})")
+            format!("its certificate was issued by another cluster's CA, or by one that is not trusted any more ({shown})")
         }
         CertificateError::ExpiredContext { time, not_after } => {
             let (now, end) = (date(time.as_secs()), date(not_after.as_secs()));
-            format!("its certificate has expired: it ended {end}, this machine's clock says {now} ({shown})")
+            format!("its certificate has expired: valid until {end}, local time is {now} ({shown})")
         }
         CertificateError::NotValidYetContext { time, not_before } => {
             let (now, begin) = (date(time.as_secs()), date(not_before.as_secs()));
             format!(
-                "its certificate is not valid yet: it begins {begin}, this machine's clock says {now}; set the clocks right ({shown})"
+                "its certificate is not valid yet: valid from {begin}, local time is {now}; synchronise the clocks ({shown})"
             )
         }
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
-            format!("its certificate is not for this: a node's has the extended key usages serverAuth and clientAuth ({shown})")
+            format!("its certificate has the wrong key usage: a node needs the extended key usages serverAuth and clientAuth ({shown})")
         }
         CertificateError::BadSignature => {
-            format!("its certificate is not signed by the CA that it names, or it does not have the certificate's key ({shown})")
+            format!("its certificate is not signed by the CA that it names, or the peer lacks the matching key ({shown})")
         }
         CertificateError::Other(other) if other.0.is::<NotPinned>() => {
-            format!("it is not in the cluster that the join token was made for: its CA is another one ({shown})")
+            format!("it is not in the cluster that issued the join token: it has a different CA ({shown})")
         }
         other => format!("its certificate cannot be used: {other} ({shown})"),
     }
 }
 
-/// Why the other side does not trust this side's certificate, as far as it says.
+/// Explains the alert with which the peer rejected this side.
 fn refused(alert: AlertDescription) -> String {
     match alert {
         AlertDescription::UnknownCA | AlertDescription::CertificateUnknown => {
-            "the other side refuses our certificate: it does not trust the CA that made it, so it is of another cluster, or ours is out of date"
+            "the peer rejected our certificate: it does not trust the issuing CA, so it belongs to another cluster or our certificate is outdated"
         }
         AlertDescription::CertificateExpired => {
-            "the other side refuses our certificate: by its clock it has expired or is not valid yet; compare the clocks of both"
+            "the peer rejected our certificate: by its clock it has expired or is not valid yet; compare both clocks"
         }
-        AlertDescription::CertificateRevoked => "the other side refuses our certificate: it was revoked",
-        AlertDescription::BadCertificate | AlertDescription::DecryptError => "the other side refuses our certificate: it is damaged",
+        AlertDescription::CertificateRevoked => "the peer rejected our certificate as revoked",
+        AlertDescription::BadCertificate | AlertDescription::DecryptError => "the peer rejected our certificate as invalid",
         AlertDescription::UnsupportedCertificate => {
-            "the other side refuses our certificate: it is not for this; a node's has the extended key usages serverAuth and clientAuth"
+            "the peer rejected our certificate: a node needs the extended key usages serverAuth and clientAuth"
         }
-        AlertDescription::CertificateRequired => "the other side wants a certificate and we have none",
-        AlertDescription::AccessDenied => "the other side has no certificate yet, or refuses us",
-        AlertDescription::ProtocolVersion | AlertDescription::HandshakeFailure => "the other side does not support the TLS 1.3 that this node uses",
-        other => return format!("the other side ends the TLS handshake: {other:?}"),
+        AlertDescription::CertificateRequired => "the peer requires a client certificate and we have none",
+        AlertDescription::AccessDenied => "the peer has no certificate yet, or denied access",
+        AlertDescription::ProtocolVersion | AlertDescription::HandshakeFailure => "the peer does not support this node's TLS 1.3 parameters",
+        other => return format!("the peer aborted the TLS handshake: {other:?}"),
     }
     .to_owned()
 }
 
-/// To the minute, as people read it.
+/// Formats Unix time to the minute.
 fn date(unix_s: u64) -> String {
     match i64::try_from(unix_s).ok().and_then(|seconds| OffsetDateTime::from_unix_timestamp(seconds).ok()) {
         Some(at) => {

@@ -1,4 +1,4 @@
-//! The part of `link` that waits for streams or touches files.
+//! Socket, stream and file I/O of the transport layer.
 
 pub mod files;
 pub mod frame;

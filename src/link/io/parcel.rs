@@ -1,6 +1,7 @@
-//! Parcels: messages between two members that are too long for datagrams. Gossip gives them to the task that has the members' TLS connections.
+//! Queues for bulk messages: gossip that is too long for datagrams and goes over TLS instead.
 //!
-//! Delivery is not guaranteed: a parcel that finds no room, or takes too long, is lost, and its sender repeats it when it wants to.
+//! Delivery is best effort. A message is dropped if a queue is full or sending times out, and
+//! gossip sends the data again in a later round.
 
 use crate::model::NodeId;
 use std::{
@@ -9,51 +10,47 @@ use std::{
 };
 use tokio::sync::mpsc;
 
-/// Longest content: chitchat's longest message is of 65,510 bytes.
+/// Size limit. chitchat's longest message is 65,510 bytes.
 pub const MAX_PARCEL_BYTES: usize = 65_535;
-/// Parcels that wait to be sent, or to be read: members beyond these are served next time. 4 MiB.
+/// Capacity of each queue: at most 4 MiB.
 const WAITING: usize = 64;
 
-/// One message.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Parcel {
-    /// The member that it is for; on the receiving side, the member that it is from, as TLS has proved.
+    /// The recipient or, on the receiving side, the sender as authenticated by TLS.
     pub member: NodeId,
-    /// The session of the sender's agent.
+    /// The sender's session.
     pub session: u64,
-    /// Its content.
     pub body: Vec<u8>,
 }
 
-/// Both ends of the parcel queues, as gossip has them.
+/// Gossip's ends of the two queues.
 #[derive(Debug)]
 pub struct Mailbox {
-    /// The parcels to send.
     pub out: mpsc::Sender<Parcel>,
-    /// The parcels that have come.
     pub inbox: mpsc::Receiver<Delivery>,
 }
 
 impl Mailbox {
-    /// A mailbox, what comes out of it, and the slot that fills it.
+    /// Attaches new queues to `slot`. Also returns the receiver of outgoing messages.
     pub fn new(slot: &ParcelInbox) -> (Self, mpsc::Receiver<Parcel>) {
         let (out, sent) = mpsc::channel(WAITING);
         let (letters, inbox) = mpsc::channel(WAITING);
-        // A second mailbox at the same slot would get nothing.
+        // Only the first attachment receives messages.
         let _ = slot.inner.letters.set(letters);
         (Self { out, inbox }, sent)
     }
 }
 
-/// A parcel that has come. As long as it is not read, its member can send no other, so no member can fill the inbox.
+/// A received message. Its sender cannot queue another until this is dropped, so no member can fill
+/// the inbox.
 #[derive(Debug)]
 pub struct Delivery {
-    /// It.
     pub parcel: Parcel,
     _turn: InboxTurn,
 }
 
-/// The inbox for parcels. Clones are the same inbox.
+/// The inbox for bulk messages. Clones share state.
 #[derive(Clone, Debug, Default)]
 pub struct ParcelInbox {
     inner: Arc<Inner>,
@@ -65,25 +62,20 @@ struct Inner {
     waiting: Mutex<BTreeSet<NodeId>>,
 }
 
-/// Why a parcel is not taken.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NotTaken {
-    /// The parcel is longer than an honest agent sends.
-    #[error("a parcel of {0} bytes is too long (at most {MAX_PARCEL_BYTES})")]
+    #[error("bulk message of {0} bytes is too long (at most {MAX_PARCEL_BYTES})")]
     TooLong(usize),
-    /// That member's last one is not read yet, or there is no room.
-    #[error("there is no room for a parcel now")]
+    /// The member's previous message is unread, or the queue is full.
+    #[error("the bulk message queue is full")]
     Busy,
-    /// No task reads the inbox yet, or any more.
-    #[error("no task reads parcels here now")]
+    /// Gossip has not started yet, or has stopped.
+    #[error("gossip is not running on this node")]
     Nobody,
 }
 
 impl ParcelInbox {
-    /// Puts a parcel into the inbox, or refuses it at once.
-    ///
-    /// # Errors
-    /// Why not.
+    /// Queues a message without waiting.
     pub fn take(&self, parcel: Parcel) -> Result<(), NotTaken> {
         if parcel.body.len() > MAX_PARCEL_BYTES {
             return Err(NotTaken::TooLong(parcel.body.len()));
@@ -105,14 +97,14 @@ struct InboxTurn {
 
 impl InboxTurn {
     fn take(slot: &Arc<Inner>, member: NodeId) -> Option<Self> {
-        let mut waiting = slot.waiting.lock().expect("no holder of this lock panics");
+        let mut waiting = slot.waiting.lock().expect("the lock is not poisoned");
         waiting.insert(member).then(|| Self { slot: slot.clone(), member })
     }
 }
 
 impl Drop for InboxTurn {
     fn drop(&mut self) {
-        self.slot.waiting.lock().expect("no holder of this lock panics").remove(&self.member);
+        self.slot.waiting.lock().expect("the lock is not poisoned").remove(&self.member);
     }
 }
 
@@ -125,7 +117,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_member_has_one_parcel_waiting_and_all_together_have_as_many_as_there_is_room_for() {
+    async fn inbox_is_bounded_per_member_and_in_total() {
         let slot = ParcelInbox::default();
         assert_eq!(slot.take(from(1)), Err(NotTaken::Nobody));
         let (mut mailbox, _sent) = Mailbox::new(&slot);
@@ -134,7 +126,7 @@ mod tests {
         let others = (2..).take_while(|member| slot.take(from(*member)).is_ok()).count();
         assert_eq!(others, WAITING - 1);
         let delivery = mailbox.inbox.recv().await.unwrap();
-        assert_eq!(slot.take(from(1)), Err(NotTaken::Busy), "it is being read");
+        assert_eq!(slot.take(from(1)), Err(NotTaken::Busy), "the first is still being read");
         drop(delivery);
         assert_eq!(slot.take(from(1)), Ok(()));
         drop(mailbox);

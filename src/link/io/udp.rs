@@ -1,4 +1,4 @@
-//! UDP sockets whose datagrams are never cut into fragments.
+//! UDP sockets that never fragment datagrams.
 
 use rustix::net::sockopt::{Ipv4PathMtuDiscovery, Ipv6PathMtuDiscovery, set_ip_mtu_discover, set_ipv6_mtu_discover};
 use std::{
@@ -6,12 +6,10 @@ use std::{
     net::{SocketAddr, UdpSocket},
 };
 
-/// A socket at `listen` that does not block. What it sends has the don't-fragment bit, and is refused with `EMSGSIZE` where the interface is too
-/// narrow for it. ICMP "fragmentation needed" of routers on the path, which anybody can forge, is ignored: agents' datagrams fit the
-/// narrowest link by themselves, see [`MAX_DATAGRAM_BYTES`](crate::link::datagram::MAX_DATAGRAM_BYTES).
+/// Binds a non-blocking socket that sets the don't-fragment bit.
 ///
-/// # Errors
-/// The address cannot be had.
+/// Sending fails with `EMSGSIZE` if the interface MTU is too small. ICMP "fragmentation needed" is
+/// ignored because it is easily forged, and `MAX_DATAGRAM_BYTES` already fits the minimum MTU.
 pub fn bind(listen: SocketAddr) -> io::Result<UdpSocket> {
     let socket = UdpSocket::bind(listen)?;
     socket.set_nonblocking(true)?;
@@ -29,7 +27,7 @@ mod tests {
     use rustix::net::sockopt::{ip_mtu_discover, ipv6_mtu_discover};
 
     #[test]
-    fn what_both_families_sockets_send_is_never_cut() {
+    fn fragmentation_is_off_for_both_families() {
         let four = bind(([127, 0, 0, 1], 0).into()).unwrap();
         assert_eq!(ip_mtu_discover(&four).unwrap(), Ipv4PathMtuDiscovery::PROBE);
         // A machine may have no IPv6.

@@ -1,4 +1,4 @@
-//! A deserializer that gives the fields that a level lacks their defaults.
+//! A deserializer that fills in defaults for fields that a level lacks.
 
 use super::{Container, Schema};
 use serde::de::{
@@ -145,7 +145,7 @@ impl<'a, T> Fields<'a, T> {
         Self { inner, container, names, schema }
     }
 
-    /// An added field takes two elements: whether it is set, and its value.
+    /// An added field takes two elements: a presence flag and the value.
     fn most_elements(&self) -> usize {
         2 * self.names.len()
     }

@@ -1,4 +1,4 @@
-//! The adapters, with an old and a new version of the same types.
+//! Tests of the adapters, using an old and a new version of the same types.
 
 use super::*;
 use crate::{
@@ -25,7 +25,7 @@ pub(super) fn note(container: Container, names: &'static [&'static str]) {
     });
 }
 
-/// The layout of every type that `decode` meets.
+/// Returns the layout of every type that `decode` visits.
 pub(crate) fn layout_seen(decode: impl FnOnce()) -> Layout {
     SEEN.set(Some(Layout::new()));
     decode();

@@ -1,4 +1,4 @@
-//! Verifies the other side of a handshake, and keeps the certificate that it has shown for the text of a refusal.
+//! Verifies the peer in a TLS handshake, and keeps its certificate for error messages.
 
 use super::error::TlsError;
 use crate::link::{
@@ -26,13 +26,12 @@ use std::{
 /// The CAs that a chain must end in.
 #[derive(Clone, Debug)]
 pub(super) enum Anchors {
-    /// One of these.
     Roots {
         servers: Arc<RootCertStore>,
-        /// `None` if there are none: no certificate could be trusted, so none is asked for.
+        /// `None` if no CA is trusted, in which case no client certificate is requested.
         clients: Option<Arc<dyn ClientCertVerifier>>,
     },
-    /// The presented CA whose fingerprint begins so.
+    /// The presented CA with this fingerprint prefix.
     Pinned([u8; 16]),
 }
 
@@ -44,7 +43,8 @@ impl Anchors {
         }
         let clients = WebPkiClientVerifier::builder_with_provider(servers.clone(), provider.clone())
             .allow_unauthenticated()
-            // The trusted CAs are not shown to everybody who connects; clients present the certificate that they have.
+            // Do not reveal the trusted CAs to every client. Clients have only one certificate
+            // anyway.
             .clear_root_hint_subjects()
             .build()
             .map_err(|error| TlsError(error.to_string()))?;
@@ -52,12 +52,11 @@ impl Anchors {
     }
 }
 
-/// The presented chain holds no CA that the join token names.
 #[derive(Debug, thiserror::Error)]
-#[error("no ca in the presented chain has the fingerprint that the token names")]
+#[error("no CA in the presented chain matches the join token")]
 pub(in crate::link) struct NotPinned;
 
-/// The leaf that the other side of one handshake has shown, trusted or not.
+/// The leaf certificate that the peer presented in one handshake, trusted or not.
 #[derive(Debug, Default)]
 pub(in crate::link) struct PeerLeaf(OnceLock<Result<Certificate, BadCertificate>>);
 
@@ -66,10 +65,10 @@ impl PeerLeaf {
         self.0.get_or_init(|| Certificate::parse(leaf));
     }
 
-    /// The certificate's content as a text. It is unverified.
+    /// Describes the unverified certificate.
     pub(in crate::link) fn describe(&self) -> String {
         match self.0.get() {
-            None => "it has shown none".to_owned(),
+            None => "it presented no certificate".to_owned(),
             Some(Err(error)) => error.to_string(),
             Some(Ok(shown)) => {
                 let whose = match &shown.subject {
@@ -77,13 +76,13 @@ impl PeerLeaf {
                     Subject::Identity { name, .. } => format!("remote identity {name}"),
                 };
                 let cluster = shown.cluster_id.as_ref().map(|id| format!(" of cluster {id}")).unwrap_or_default();
-                format!("it says {whose}{cluster}, fingerprint {}", shown.fingerprint)
+                format!("it claims to be {whose}{cluster}, fingerprint {}", shown.fingerprint)
             }
         }
     }
 }
 
-/// Checks one handshake's other side.
+/// The verifier for one handshake.
 #[derive(Debug)]
 pub(super) struct Verifier {
     pub(super) anchors: Anchors,
@@ -134,7 +133,7 @@ impl ServerCertVerifier for Verifier {
 }
 
 impl Verifier {
-    /// Whether a chain is trusted as a server's and as a client's, as a node is both.
+    /// Verifies a chain for both server and client use, since a node is both.
     pub(super) fn both_sides(
         &self,
         leaf: &CertificateDer<'_>,
@@ -204,23 +203,23 @@ impl ClientCertVerifier for Verifier {
     }
 }
 
-/// Why a chain of this node cannot be used.
+/// Explains why this node's own chain is invalid.
 fn words(error: &Error) -> String {
     let Error::InvalidCertificate(why) = error else { return error.to_string() };
     match why {
-        CertificateError::UnknownIssuer => "no ca that is trusted has signed it".to_owned(),
-        CertificateError::Expired | CertificateError::ExpiredContext { .. } => "it has ended, by this machine's clock".to_owned(),
+        CertificateError::UnknownIssuer => "it is not signed by a trusted CA".to_owned(),
+        CertificateError::Expired | CertificateError::ExpiredContext { .. } => "it has expired, by this machine's clock".to_owned(),
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
             "it is not valid yet, by this machine's clock".to_owned()
         }
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
-            "a node's certificate has the extended key usages serverAuth and clientAuth, this one has not".to_owned()
+            "it lacks the extended key usages serverAuth and clientAuth, which a node needs".to_owned()
         }
         other => other.to_string(),
     }
 }
 
-/// The CA that is pinned, from what the server sends: then all else is checked against it.
+/// Finds the pinned CA in the server's chain and returns it as the only root.
 fn pinned(presented: &[CertificateDer<'_>], pin: &[u8; 16]) -> Result<RootCertStore, Error> {
     let is_pinned = |der: &&CertificateDer<'_>| {
         fingerprint(der).0.starts_with(pin) && certificate::read(der).is_ok_and(|x509| certificate::is_authority(&x509))

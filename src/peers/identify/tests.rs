@@ -1,4 +1,4 @@
-//! Certificates against states.
+//! Tests of classifying certificates against cluster states.
 
 use super::*;
 use crate::{
@@ -23,7 +23,7 @@ fn certificate(node: &str, id: u64, roles_: &[Role]) -> Certificate {
         fingerprint: Fingerprint([0; 32]),
         subject: Subject::Node { name: name(node), roles: roles(roles_), id: Some(NodeId(id)) },
         cluster_id: Some("test".to_owned()),
-        // As the fixture's members have it.
+        // Matches the keys of the fixture's members.
         key: Some(PublicKey([if id < 3 { 10 + id as u8 } else { 18 + id as u8 }; 32])),
         not_before_unix_s: 0,
         not_after_unix_s: u64::MAX,
@@ -37,7 +37,7 @@ fn status(state: &ClusterState, certificate: &Certificate, says: u64) -> Result<
 }
 
 #[test]
-fn a_member_is_who_its_certificate_its_number_and_its_key_agree_on() {
+fn member_needs_matching_name_id_and_key() {
     let state = cluster();
     let d1 = certificate("d1", 1, &[Role::Director]);
     assert!(matches!(status(&state, &d1, 1), Ok(PeerStatus::Member { director: true, .. })));
@@ -51,12 +51,12 @@ fn a_member_is_who_its_certificate_its_number_and_its_key_agree_on() {
     let numberless = Subject::Node { name: name("d1"), roles: roles(&[Role::Director]), id: None };
     assert!(
         status(&state, &Certificate { subject: numberless, ..d1 }, 1).is_err(),
-        "a cluster with a CA of its own gives numbers"
+        "the built-in CA always includes a node ID"
     );
 }
 
 #[test]
-fn a_director_is_one_by_certificate_and_by_record() {
+fn director_needs_role_in_certificate_and_record() {
     let mut state = cluster();
     let as_real_server = certificate("d1", 1, &[Role::RealServer]);
     assert!(matches!(status(&state, &as_real_server, 1), Ok(PeerStatus::Member { director: false, .. })));
@@ -66,7 +66,7 @@ fn a_director_is_one_by_certificate_and_by_record() {
 }
 
 #[test]
-fn a_removed_or_replaced_node_is_told_so_and_a_later_one_is_not_taken_for_it() {
+fn removed_and_later_nodes_are_distinguished() {
     let mut state = cluster();
     state.apply(&Command::NodeLeft(name("r1"))).unwrap();
     let server = [Role::RealServer];
@@ -76,7 +76,7 @@ fn a_removed_or_replaced_node_is_told_so_and_a_later_one_is_not_taken_for_it() {
 }
 
 #[test]
-fn before_there_is_a_state_those_count_who_were_met() {
+fn bootstrap_peers_count_before_the_state() {
     let empty = ClusterState::default();
     let director = [Role::Director];
     assert_eq!(status(&empty, &certificate("d1", 1, &director), 1), Ok(PeerStatus::Bootstrap));
@@ -87,10 +87,10 @@ fn before_there_is_a_state_those_count_who_were_met() {
         cluster_id: None,
         ..certificate("d1", 1, &director)
     };
-    assert_eq!(status(&empty, &elsewhere, 1), Ok(PeerStatus::Bootstrap), "certificates of another PKI have no number");
+    assert_eq!(status(&empty, &elsewhere, 1), Ok(PeerStatus::Bootstrap), "external certificates have no node ID");
 }
 
-/// As somebody else's CA makes them: without cluster and number, for a key of its own.
+/// A certificate from an external CA: no cluster ID, no node ID, and its own key.
 fn foreign(node: &str) -> Certificate {
     Certificate {
         subject: Subject::Node { name: name(node), roles: roles(&[Role::Director, Role::RealServer]), id: None },
@@ -101,43 +101,42 @@ fn foreign(node: &str) -> Certificate {
 }
 
 #[test]
-fn a_certificate_that_names_no_number_is_heard_for_a_members_name_only() {
+fn external_certificate_needs_a_members_name() {
     let state = foreign_cluster();
     assert!(matches!(status(&state, &foreign("d1"), 1), Ok(PeerStatus::Member { director: true, .. })));
     assert_eq!(
         status(&state, &foreign("d1"), 1_000_000_000),
         Ok(PeerStatus::Later),
-        "d1 with a new disk, as far as is known here"
+        "this may be d1 with a new disk"
     );
     let unknown = HelloRefusal::Unknown { name: name("r9") };
     assert_eq!(status(&state, &foreign("r9"), 1_000_000_000), Err(unknown.clone()));
-    assert!(unknown.to_string().contains("restart the agent of the leader"), "{unknown}");
+    assert!(unknown.to_string().contains("restart the leader's agent"), "{unknown}");
     assert_eq!(status(&state, &foreign("r9"), 1), Err(HelloRefusal::Removed { id: NodeId(1), barred: None }));
     let empty = ClusterState::default();
     assert_eq!(status(&empty, &foreign("d1"), 1), Ok(PeerStatus::Bootstrap));
-    assert_eq!(status(&empty, &foreign("d1"), 9), Ok(PeerStatus::Later), "it has been given another number since");
+    assert_eq!(status(&empty, &foreign("d1"), 9), Ok(PeerStatus::Later), "it may have rejoined with a new ID");
     assert_eq!(status(&empty, &foreign("r9"), 9), Err(unknown));
 }
 
 #[test]
-fn a_removed_node_with_a_good_certificate_is_told_so_and_what_lets_it_in_again() {
+fn removed_node_is_told_how_to_rejoin() {
     let mut state = foreign_cluster();
     state.apply(&Command::NodeRemoved(name("r1"))).unwrap();
     let refused = status(&state, &foreign("r1"), 3).unwrap_err();
     assert_eq!(refused, HelloRefusal::Removed { id: NodeId(3), barred: Some(name("r1")) });
     assert_eq!(
         refused.to_string(),
-        "n3 was removed from the cluster: run `lvs-agent leave` on it; if it shall be a member again, then run `lvs-agent node allow r1` on a \
-         director and `lvs-agent join SEED` here"
+        "n3 was removed from the cluster: run `lvs-agent leave` on it; to rejoin, then run `lvs-agent node allow r1` on a director and `lvs-agent join SEED` here"
     );
-    // A number that was never given: it may have been allowed back since, so it is not told that it is no member.
+    // An unknown ID may have been readmitted since, so the refusal is not `Removed`.
     let refused = status(&state, &foreign("r1"), 1_000_000_000).unwrap_err();
     assert_eq!(refused, HelloRefusal::Barred { name: name("r1") });
     assert!(refused.to_string().contains("`lvs-agent node allow r1`"), "{refused}");
 }
 
 #[test]
-fn a_certificate_as_it_is_made_is_its_members() {
+fn issued_certificate_identifies_its_member() {
     let mut state = cluster();
     let (key, ca) = (NodeKey::generate(), Authority::make("test", Duration::from_secs(1_000_000_000)));
     state.nodes.get_mut(&name::<NodeName>("d2")).unwrap().key = key.public();

@@ -1,4 +1,4 @@
-//! Why a question got no answer.
+//! The error type for failed RPCs.
 
 use crate::{
     link::{codec::CodecError, frame::FrameError},
@@ -6,100 +6,78 @@ use crate::{
 };
 use std::{error::Error, fmt, io, net::SocketAddr, time::Duration};
 
-/// Why a call failed. The text includes its causes, because it is printed in lists of attempts, and `source()` returns none of them. Where such a
-/// list names the peer already, [`CallError::why`] gives the rest.
+/// A failed RPC. The message includes its causes, because it is printed in lists of attempts, and
+/// `source()` returns `None`. [`CallError::why`] omits the address.
 #[derive(Debug)]
 pub enum CallError {
-    /// No process listens at the address.
+    /// The TCP connection failed.
     Connect {
-        /// Where.
         addr: SocketAddr,
-        /// Why.
         source: io::Error,
     },
-    /// One side does not trust the other's certificate.
+    /// The TLS handshake failed.
     Tls {
-        /// Where.
         addr: SocketAddr,
-        /// Why.
         source: io::Error,
     },
-    /// Another node has that address now.
+    /// The address now belongs to another node.
     SomebodyElse {
-        /// Where.
         addr: SocketAddr,
-        /// Who.
         found: String,
     },
-    /// The other side refused the connection.
+    /// The peer rejected the hello or the request.
     Refused {
-        /// Who.
         addr: SocketAddr,
-        /// Why.
         refusal: HelloRefusal,
     },
-    /// The connection broke.
     Broken {
-        /// Who.
         addr: SocketAddr,
-        /// Why.
         source: FrameError,
     },
-    /// The other side closed the connection instead of answering.
+    /// The peer closed the connection without responding.
     Closed {
-        /// Who.
         addr: SocketAddr,
     },
-    /// No answer in time.
     Late {
-        /// Who.
         addr: SocketAddr,
-        /// The deadline.
         within: Duration,
     },
-    /// The other side received the question and could not answer it.
+    /// The peer received the request and responded with an error.
     Failed {
-        /// Who.
         addr: SocketAddr,
-        /// Its words.
         why: String,
     },
-    /// The answer cannot be decoded as an answer to this question.
+    /// The response cannot be decoded.
     Answer {
-        /// Who.
         addr: SocketAddr,
-        /// What is wrong with it.
         source: CodecError,
     },
-    /// The question is too long to be sent.
+    /// The request exceeds the size limit.
     TooLong {
-        /// To whom.
         addr: SocketAddr,
-        /// How long it is.
         source: CodecError,
     },
-    /// The maximum number of connections to this peer is being made already.
+    /// Too many connection attempts to this peer are already in progress.
     Connecting {
-        /// Where.
         addr: SocketAddr,
     },
 }
 
 impl CallError {
-    /// What went wrong, without the address.
+    /// The error message without the address.
     pub fn why(&self) -> String {
         match self {
             CallError::Connect { source, .. } => format!("cannot connect: {source}"),
-            CallError::Tls { source, .. } => format!("no tls connection: {source}"),
-            CallError::SomebodyElse { found, .. } => format!("another node answers there: {found}"),
+            CallError::Tls { source, .. } => format!("TLS handshake failed: {source}"),
+            CallError::SomebodyElse { found, .. } => format!("that address belongs to another node: {found}"),
             CallError::Refused { refusal, .. } => format!("it refused the connection: {refusal}"),
             CallError::Broken { source, .. } => format!("the connection failed: {source}{}", deeper(source)),
             CallError::Closed { .. } => "it closed the connection".to_owned(),
-            CallError::Late { within, .. } => format!("it did not answer within {within:?}"),
+            CallError::Late { within, .. } => format!("no response within {within:?}"),
             CallError::Failed { why, .. } => why.clone(),
-            CallError::Answer { source, .. } => format!("its answer is not understood: {source}"),
-            CallError::TooLong { source, .. } => format!("the question cannot be sent: {source}"),
-            CallError::Connecting { .. } => "it has not answered yet".to_owned(),
+            CallError::Answer { source, .. } => format!("invalid response: {source}"),
+            CallError::TooLong { source, .. } => format!("the request cannot be sent: {source}"),
+            CallError::Connecting { .. } => "still connecting".to_owned(),
         }
     }
 
@@ -119,7 +97,7 @@ impl CallError {
         }
     }
 
-    /// Whether the question has certainly not been received.
+    /// True if the request was certainly not received.
     pub fn is_unheard(&self) -> bool {
         match self {
             CallError::Connect { .. }
@@ -155,7 +133,7 @@ mod tests {
     use crate::model::NodeId;
 
     #[test]
-    fn the_address_and_every_cause_are_said_once_with_all_that_caused_it() {
+    fn message_has_address_and_each_cause_once() {
         let addr = SocketAddr::from(([10, 0, 0, 11], 7400));
         let cause = || io::Error::other("the cause");
         let within = Duration::from_secs(1);

@@ -1,4 +1,4 @@
-//! The members of the cluster, as this node knows them at this moment.
+//! Looks up cluster members and their addresses.
 
 use crate::{
     clock::{BootClock, Clock},
@@ -18,18 +18,18 @@ use std::{
 };
 use tokio::sync::watch;
 
-/// The cluster's state as this node has applied it.
+/// The cluster state as applied on this node.
 #[derive(Clone, Debug, Default)]
 pub struct Published {
-    /// The state.
     pub state: Arc<ClusterState>,
-    /// Index of the last log entry in it.
+    /// Index of the last applied log entry.
     pub applied: u64,
-    /// The voters of the last membership in it, of all its voter sets.
+    /// The voters of the last applied membership, including both sets during a joint configuration.
     pub voters: BTreeSet<NodeId>,
 }
 
-/// Looks members up in the state, and before there is any, among the bootstrap peers. Clones share it.
+/// Looks up members in the state or, until it arrives, among the bootstrap peers. Clones share
+/// state.
 #[derive(Clone)]
 pub struct Directory {
     cluster_id: Arc<str>,
@@ -39,79 +39,76 @@ pub struct Directory {
 }
 
 impl Directory {
-    /// The directory of this cluster.
     pub fn new(cluster_id: &str, published: watch::Receiver<Published>, bootstrap_peers: &[BootstrapPeer]) -> Self {
         Self { cluster_id: cluster_id.into(), published, bootstrap_peers: bootstrap_peers.into(), sightings: Arc::default() }
     }
 
-    /// The cluster.
     pub fn cluster_id(&self) -> &str {
         &self.cluster_id
     }
 
-    /// The cluster's level, as far as this node has applied the log.
+    /// The cluster's level, as applied on this node.
     pub fn level(&self) -> Level {
         self.published.borrow().state.level
     }
 
-    /// The members when this node joined.
+    /// The members at the time this node joined.
     pub fn bootstrap_peers(&self) -> &[BootstrapPeer] {
         &self.bootstrap_peers
     }
 
-    /// The status of the holder of `certificate`, if it is the node that it `says`.
+    /// Classifies a peer from its certificate and its claimed node ID.
     ///
     /// # Errors
-    /// The reason for which its messages are refused.
+    /// The reason for rejecting the peer.
     pub fn status(&self, certificate: &Certificate, says: NodeId) -> Result<PeerStatus, HelloRefusal> {
         self.look(|known| known.status(certificate, says))
     }
 
-    /// The name of the node with this number.
     pub fn name_of(&self, id: NodeId) -> Option<NodeName> {
         self.look(|known| known.name_of(id))
     }
 
-    /// Whether `id` votes by the committed membership.
+    /// True if `id` is a voter in the committed membership.
     pub fn is_voter(&self, id: NodeId) -> bool {
         self.published.borrow().voters.contains(&id)
     }
 
-    /// The address of the member with this number: the one it has announced, else the recorded one.
+    /// A member's announced address if it has moved, otherwise its registered one.
     pub fn address_of(&self, id: NodeId) -> Option<SocketAddr> {
         let moved = self.moved().get(&id).copied();
         self.look(|known| known.state.node_by_id(id).map(|record| moved.unwrap_or(record.addr)))
     }
 
-    /// Reaches a member at `addr` for a while, although the state has another address for it.
+    /// Temporarily overrides a member's registered address.
     pub fn note_move(&self, id: NodeId, addr: SocketAddr) {
         self.sightings().note_move(id, addr, BootClock.now());
     }
 
-    /// The addresses of [`Directory::note_move`].
+    /// The current overrides from [`Directory::note_move`].
     pub fn moved(&self) -> BTreeMap<NodeId, SocketAddr> {
         self.sightings().moved(BootClock.now()).collect()
     }
 
-    /// Notes a connection, if the state has no member at its address.
+    /// Records a connection from an address that no member has.
     pub(super) fn note_caller(&self, ip: IpAddr) {
         if self.look(|known| known.state.node_at(ip.to_canonical()).is_none()) {
             self.sightings().note_caller(ip.to_canonical(), BootClock.now());
         }
     }
 
-    /// The machines that have connected lately without being known as members, assuming that they
-    /// listen at the port of the member `me`. A director that this node has not heard of is one.
+    /// Addresses that recently connected without being known members, with the port of member `me`.
+    /// They may include a director that this node does not know yet.
     pub fn unknown_callers(&self, me: NodeId) -> Vec<SocketAddr> {
         let Some(own) = self.address_of(me) else { return Vec::new() };
         self.sightings().callers(BootClock.now()).map(|ip| SocketAddr::new(ip, own.port())).collect()
     }
 
     fn sightings(&self) -> MutexGuard<'_, Sightings> {
-        self.sightings.lock().expect("no holder of this lock panics")
+        self.sightings.lock().expect("the lock is not poisoned")
     }
 
-    /// How many members there are besides this one, which may be none any more.
+    /// Number of members other than `me`, which may itself have been removed.
     pub fn others(&self, me: NodeId) -> usize {
         self.look(|known| {
             let members = known.state.nodes.values().filter(|record| record.id != me).count();
@@ -119,7 +116,7 @@ impl Directory {
         })
     }
 
-    /// Whether a member has this address.
+    /// True if a member has this address.
     pub fn is_members(&self, address: IpAddr) -> bool {
         let has_moved_there = self.moved().values().any(|addr| addr.ip() == address);
         self.look(|known| {

@@ -1,4 +1,4 @@
-//! Limits on connections to this node: their number in all and per source, and the failures of a source.
+//! Limits on inbound connections: in total, per source, and on a source's failures.
 
 use crate::{
     base::{
@@ -15,46 +15,42 @@ use std::{
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Connections at a time of members that do not vote: they are short. A member whose connection is closed tries again.
+/// Concurrent connections from non-voting members. These are short, and a rejected member retries.
 const MEMBERS: usize = 256;
-/// Connections of voters at a time: four from each of five voters, as many again while a lost leader is replaced, and twice that while voters change.
+/// Concurrent connections from voters: four from each of five, doubled during a leader change and
+/// doubled again during a voter change.
 const VOTERS: usize = 64;
-/// Connections at a time that have not said hello as a member: from addresses of voters, of other members, and of all others. Each class has slots
-/// of its own, so that strangers cannot keep members out, nor members voters.
+/// Concurrent unauthenticated connections per address class. Separate slots keep non-members from
+/// crowding out members, and members from crowding out voters.
 const UNPROVEN: usize = 64;
-/// The same limit for one address, so that one machine cannot keep the others out.
+/// Unauthenticated connections per source, so that one machine cannot crowd out the rest.
 const UNPROVEN_PER_SOURCE: usize = 16;
-/// Closing connections because of their number is logged once in this time.
+/// Minimum interval between warnings about exceeded limits.
 const SAID_EVERY: Duration = Duration::from_secs(10);
 
-/// The class of an address, or of a connection that has said hello.
+/// The kind of node that a source address belongs to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum AddressClass {
-    /// A voter.
     Voters,
-    /// Another member.
     Members,
-    /// Any other machine.
     Strangers,
 }
 
-/// The source by which connections are counted.
+/// The key by which connections are counted.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum ConnectionSource {
-    /// An address that a member has.
     Member(IpAddr),
-    /// Another machine.
     Stranger(IpAddr),
 }
 
-/// The limits of one node's Raft port, with its counts of connections and failures. Clones share them.
+/// Connection and failure counts for the RPC port. Clones share state.
 #[derive(Clone)]
 pub struct ConnectionLimits {
     inner: Arc<Inner>,
 }
 
 struct Inner {
-    /// Where this node listens.
+    /// This node's listen address.
     own: IpAddr,
     voters: Arc<Semaphore>,
     members: Arc<Semaphore>,
@@ -66,7 +62,7 @@ struct Inner {
     said: Mutex<Option<BootInstant>>,
 }
 
-/// A connection's slot.
+/// A connection's slot, released on drop.
 pub struct ConnectionSlot {
     limits: ConnectionLimits,
     source: ConnectionSource,
@@ -75,7 +71,7 @@ pub struct ConnectionSlot {
 }
 
 impl ConnectionLimits {
-    /// The limits of a node that listens at `own`, without any connection.
+    /// `own` is this node's listen address.
     pub fn new(own: IpAddr) -> Self {
         let inner = Inner {
             own,
@@ -91,9 +87,9 @@ impl ConnectionLimits {
         Self { inner: Arc::new(inner) }
     }
 
-    /// A slot for a connection from `source`, an address of this kind; `None`: it is to be closed.
+    /// Reserves a slot for a new connection. `None` means that it must be closed.
     pub fn enter(&self, source: IpAddr, whose: AddressClass) -> Option<ConnectionSlot> {
-        // A member is counted by its own address, not together with others in its network.
+        // Members are counted per address, not per IPv6 network.
         let (source, slots) = match whose {
             AddressClass::Voters => (ConnectionSource::Member(source.to_canonical()), &self.inner.voting),
             AddressClass::Members => (ConnectionSource::Member(source.to_canonical()), &self.inner.known),
@@ -106,12 +102,12 @@ impl ConnectionLimits {
         Some(ConnectionSlot { limits: self.clone(), source, unproven: Some(unproven?), member: None })
     }
 
-    /// How long this source must wait because it has failed too often.
+    /// The remaining penalty of a source that has failed too often.
     pub fn wait(&self, source: IpAddr) -> Option<Duration> {
         lock(&self.inner.failures).wait(self.host(source), BootClock.now())
     }
 
-    /// This source has failed. Gives whether that is worth a line in the log.
+    /// Records a failure. Returns true if it should be logged.
     pub fn failed(&self, source: IpAddr) -> bool {
         lock(&self.inner.failures).failed(self.host(source), BootClock.now())
     }
@@ -132,7 +128,7 @@ impl ConnectionLimits {
 }
 
 impl ConnectionSlot {
-    /// It is a member's, which votes or does not: it takes one of their slots. `false`: there is none.
+    /// Moves an authenticated connection to a voter or member slot. Returns false if none is free.
     pub fn prove(&mut self, votes: bool) -> bool {
         let Inner { voters, members, .. } = self.limits.inner.as_ref();
         let slots = if votes { voters } else { members };
@@ -147,7 +143,7 @@ impl ConnectionSlot {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("no holder of this lock panics")
+    mutex.lock().expect("the lock is not poisoned")
 }
 
 #[cfg(test)]
@@ -164,14 +160,14 @@ mod tests {
     }
 
     #[test]
-    fn one_source_takes_its_share_and_gives_it_back() {
+    fn per_source_limit_is_enforced_and_released() {
         let limits = limits();
         let (greedy, other) = (IpAddr::from([192, 0, 2, 1]), IpAddr::from([192, 0, 2, 2]));
         let enter = |from| limits.enter(from, AddressClass::Strangers);
         let mut slots: Vec<ConnectionSlot> = (0..UNPROVEN_PER_SOURCE).map(|_| enter(greedy).unwrap()).collect();
         assert!(enter(greedy).is_none());
         assert!(enter(other).is_some());
-        assert!(slots[0].prove(false), "a member stands in nobody's way");
+        assert!(slots[0].prove(false), "authentication frees the source's slot");
         slots.push(enter(greedy).unwrap());
         assert!(enter(greedy).is_none());
         drop(slots);
@@ -180,19 +176,19 @@ mod tests {
     }
 
     #[test]
-    fn failures_of_one_ipv6_host_keep_no_neighbour_out() {
+    fn ipv6_failures_do_not_block_neighbours() {
         let limits = limits();
         let waits = |source: &str| limits.wait(source.parse().unwrap()).is_some();
         for n in 0..20 {
             limits.failed(format!("2001:db8:0:1::{n}").parse().unwrap());
             limits.failed("2001:db8::66".parse().unwrap());
         }
-        assert!(waits("2001:db8:0:1::ffff") && !waits("2001:db8:0:2::1"), "elsewhere a host has a whole network");
+        assert!(waits("2001:db8:0:1::ffff") && !waits("2001:db8:0:2::1"), "remote hosts are counted by /64");
         assert!(waits("2001:db8::66") && !waits("2001:db8::12"));
     }
 
     #[test]
-    fn all_strangers_together_have_a_limit_that_is_not_the_members() {
+    fn non_members_have_a_separate_limit() {
         let limits = limits();
         let sources = (0..UNPROVEN as u8).map(|n| IpAddr::from([192, 0, 2, n]));
         let slots: Vec<ConnectionSlot> = sources.map(|source| limits.enter(source, AddressClass::Strangers).unwrap()).collect();
@@ -204,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn three_hundred_members_leave_voters_the_places_that_they_have() {
+    fn members_cannot_crowd_out_voters() {
         let limits = limits();
         let arrive = |n: u16, whose| limits.enter(member(n), whose);
         let proven: Vec<ConnectionSlot> = (0..300)
@@ -214,7 +210,7 @@ mod tests {
             })
             .collect();
         assert_eq!(proven.len(), MEMBERS);
-        // As many again have connected and say nothing.
+        // As many again connect and never authenticate.
         let silent: Vec<ConnectionSlot> = (0..300).filter_map(|n| arrive(n, AddressClass::Members)).collect();
         assert_eq!(silent.len(), UNPROVEN);
         let from_voters: Vec<ConnectionSlot> = (0..5 * 4)
@@ -226,6 +222,6 @@ mod tests {
             .collect();
         assert_eq!(from_voters.len(), 20);
         let mut learner = arrive(1000, AddressClass::Voters).unwrap();
-        assert!(!learner.prove(false), "who comes from a voter's address and does not vote takes no voter's slot");
+        assert!(!learner.prove(false), "a non-voter at a voter's address gets no voter slot");
     }
 }

@@ -1,4 +1,4 @@
-//! The part of `peers` that touches sockets.
+//! Socket I/O for RPC.
 
 pub mod call_error;
 pub mod directory;

@@ -1,4 +1,5 @@
-//! Sends questions to other nodes: connections are kept and reused, one question at a time on each, every question with a deadline.
+//! The RPC client. Connections are pooled, carry one request at a time, and every request has a
+//! timeout.
 
 use super::{
     call_error::CallError,
@@ -37,15 +38,16 @@ mod greet;
 
 pub use greet::GreetingPurpose;
 
-/// Kept connections to one peer: for entries, heartbeats, a snapshot and a proposal at the same time. As many may be in the making.
+/// Idle connections per peer: enough for entries, heartbeats, a snapshot and a proposal at once.
+/// Also limits concurrent connection attempts.
 const PER_PEER: usize = 4;
-/// A connection is made within this time. It continues when the question that it was made for ends: a heartbeat's deadline is shorter than a
-/// handshake between two busy machines, so otherwise no connection would ever be made.
+/// Connecting continues after the request that started it has timed out. A heartbeat's timeout is
+/// shorter than a handshake between busy machines, so no connection would complete otherwise.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(3);
-/// Older connections are made anew, so that a renewed certificate takes effect on them, and a CA that is not trusted any more.
+/// Older connections are replaced, so that certificate renewals and CA removals take effect.
 const OLD: Duration = Duration::from_secs(10 * 60);
 
-/// The peer and the address of a connection.
+/// The expected peer and its address.
 type PoolKey = (Option<NodeId>, SocketAddr);
 
 struct PooledConnection {
@@ -54,22 +56,22 @@ struct PooledConnection {
 }
 
 impl PooledConnection {
-    /// Whether the connection is young and still open. An idle connection carries no data, so anything that can be read is its end.
+    /// True if the connection is recent and open. An idle connection carries no data, so being
+    /// readable means that it was closed.
     fn is_good(&self) -> bool {
         let silent = |error: io::Error| error.kind() == io::ErrorKind::WouldBlock;
         self.since.elapsed() < OLD && self.stream.get_ref().0.try_read(&mut [0]).is_err_and(silent)
     }
 }
 
-/// This node's side of its connections.
+/// This node's role on its connections.
 enum LocalSide {
-    /// A node that only asks to join, or for its certificate.
+    /// A node that only requests to join, or requests its certificate.
     Stranger,
-    /// A member.
     Member { me: NodeId, directory: Directory },
 }
 
-/// Connections to peers. Clones share them.
+/// A pool of connections to other nodes. Clones share state.
 #[derive(Clone)]
 pub struct Peers {
     inner: Arc<Inner>,
@@ -77,7 +79,7 @@ pub struct Peers {
 
 struct Inner {
     who: LocalSide,
-    /// `None`: no peer can be asked.
+    /// `None` disables all calls.
     credentials: Option<Credentials>,
     idle: Mutex<BTreeMap<PoolKey, Vec<PooledConnection>>>,
     connecting: Mutex<BTreeMap<PoolKey, usize>>,
@@ -90,17 +92,16 @@ struct Inner {
 }
 
 impl Peers {
-    /// The connections of a member.
     pub fn of_member(me: NodeId, directory: Directory, credentials: Credentials) -> Self {
         Self::new(LocalSide::Member { me, directory }, Some(credentials))
     }
 
-    /// The connections of a node that asks to join, or for its certificate.
+    /// A client for requesting to join, or for requesting a certificate.
     pub fn of_stranger(credentials: Credentials) -> Self {
         Self::new(LocalSide::Stranger, Some(credentials))
     }
 
-    /// For a founder, which has no peers.
+    /// A client for the founding node, which has no peers.
     pub fn nobody() -> Self {
         Self::new(LocalSide::Stranger, None)
     }
@@ -112,22 +113,22 @@ impl Peers {
         Self { inner: Arc::new(inner) }
     }
 
-    /// The removal report of this node, once it is believed.
+    /// Set once enough peers have reported that this node was removed.
     pub fn removed(&self) -> watch::Receiver<Option<HelloRefusal>> {
         self.inner.removed.subscribe()
     }
 
-    /// The reason of one member, if no member that answers trusts this node's certificate, nor this node theirs; `None`: some do.
+    /// One peer's TLS error, if TLS fails with every member that can be reached.
     pub fn untrusted(&self) -> Option<String> {
         self.inner.untrusted.borrow().clone()
     }
 
-    /// Sets what [`Peers::untrusted`] gives.
+    /// Sets the value of [`Peers::untrusted`].
     pub fn set_untrusted(&self, why: Option<String>) {
         self.inner.untrusted.send_replace(why);
     }
 
-    /// The present address of the member with this number, if this node knows it.
+    /// The member's current address, if known.
     pub fn address_of(&self, id: NodeId) -> Option<SocketAddr> {
         match &self.inner.who {
             LocalSide::Stranger => None,
@@ -135,13 +136,10 @@ impl Peers {
         }
     }
 
-    /// Asks the node at `addr`, which must be `to` where that is given.
+    /// Calls the node at `addr`, which must be `to` if that is given.
     ///
-    /// A kept connection may have died unnoticed; the question is then sent once more over a new one. So a question must be harmless when it is
-    /// received twice.
-    ///
-    /// # Errors
-    /// No answer.
+    /// If a pooled connection turns out to be dead, the request is repeated on a new one. Requests
+    /// must therefore be idempotent.
     pub async fn call<Q: Ask>(
         &self,
         to: Option<NodeId>,
@@ -150,20 +148,17 @@ impl Peers {
         within: Duration,
     ) -> Result<Q::Answer, CallError> {
         let question = QuestionFrame::of(asked).map_err(|source| CallError::TooLong { addr, source })?;
-        // Callers think of short questions: an entry with all rules, or a snapshot, may take longer.
+        // Allow extra time for large requests, such as a whole configuration or a snapshot.
         let within = within + travel_time(question.body.len());
         let reply = timeout(within, self.ask((to, addr), &question)).await.unwrap_or_else(|_| {
-            // The other kept connections to this address will not answer either.
+            // The other pooled connections to this address are probably dead too.
             self.idle().remove(&(to, addr));
             Err(CallError::Late { addr, within })
         });
         answer_of::<Q>(addr, reply?)
     }
 
-    /// Asks the node at `addr`, without expecting a certain one. The question may depend on the CAs that the node shows.
-    ///
-    /// # Errors
-    /// As [`Peers::call`].
+    /// Calls whichever node is at `addr`, building the request from the CAs that it presents.
     pub async fn call_showing<Q: Ask>(
         &self,
         addr: SocketAddr,
@@ -221,7 +216,7 @@ impl Peers {
         }
     }
 
-    /// Connects in a task of its own. When the caller does not wait any more, the connection is kept for the next question.
+    /// Connects in a separate task. If the caller gives up, the connection goes into the pool.
     async fn connect_apart(&self, place: PoolKey) -> Result<OpenConnection, CallError> {
         let addr = place.1;
         self.check_silence(addr)?;
@@ -251,14 +246,14 @@ impl Peers {
     }
 
     fn check_silence(&self, addr: SocketAddr) -> Result<(), CallError> {
-        // Only a member can have been removed.
+        // Do not keep reconnecting to a peer that reported this node's removal.
         match self.removal_reports().quiet(addr, BootClock.now()).cloned() {
             Some(refusal) => Err(CallError::Refused { addr, refusal }),
             None => Ok(()),
         }
     }
 
-    /// A peer is asked many times a second; its refusal is logged once.
+    /// Logs a peer's refusal once, although it is called many times a second.
     fn note_refusal(&self, addr: SocketAddr, why: &str) {
         if matches!(self.inner.who, LocalSide::Stranger) {
             // The caller reports the refusal.
@@ -266,24 +261,24 @@ impl Peers {
         }
         let former = self.refusals().insert(addr, why.to_owned());
         if former.as_deref() != Some(why) {
-            tracing::warn!(%addr, why, "a peer refuses connections of this node");
+            tracing::warn!(%addr, why, "a peer rejects connections from this node");
         }
     }
 
     fn idle(&self) -> MutexGuard<'_, BTreeMap<PoolKey, Vec<PooledConnection>>> {
-        self.inner.idle.lock().expect("no holder of this lock panics")
+        self.inner.idle.lock().expect("the lock is not poisoned")
     }
 
     fn removal_reports(&self) -> MutexGuard<'_, RemovalReports> {
-        self.inner.removal_reports.lock().expect("no holder of this lock panics")
+        self.inner.removal_reports.lock().expect("the lock is not poisoned")
     }
 
     fn refusals(&self) -> MutexGuard<'_, BTreeMap<SocketAddr, String>> {
-        self.inner.refusals.lock().expect("no holder of this lock panics")
+        self.inner.refusals.lock().expect("the lock is not poisoned")
     }
 }
 
-/// The permit to make one of the few connections to one peer.
+/// A permit for one concurrent connection attempt to a peer.
 struct ConnectPermit {
     peers: Peers,
     place: PoolKey,
@@ -291,7 +286,7 @@ struct ConnectPermit {
 
 impl ConnectPermit {
     fn take(peers: &Peers, place: PoolKey) -> Option<Self> {
-        let mut connecting = peers.inner.connecting.lock().expect("no holder of this lock panics");
+        let mut connecting = peers.inner.connecting.lock().expect("the lock is not poisoned");
         let count = connecting.entry(place).or_default();
         if *count >= PER_PEER {
             return None;
@@ -303,7 +298,7 @@ impl ConnectPermit {
 
 impl Drop for ConnectPermit {
     fn drop(&mut self) {
-        let mut connecting = self.peers.inner.connecting.lock().expect("no holder of this lock panics");
+        let mut connecting = self.peers.inner.connecting.lock().expect("the lock is not poisoned");
         if let Some(count) = connecting.get_mut(&self.place) {
             *count -= 1;
             if *count == 0 {
@@ -314,7 +309,7 @@ impl Drop for ConnectPermit {
 }
 
 async fn exchange(stream: &mut Stream, addr: SocketAddr, question: &QuestionFrame) -> Result<AnswerFrame, CallError> {
-    // The frame of a reply adds a few bytes to the answer.
+    // Allow for the response frame's overhead.
     let limit = question.topic.answer_limit() + 64;
     write_frame(stream, question, MAX_FRAME_BYTES).await.map_err(|error| broken(addr, error))?;
     let reply = read_frame(stream, limit).await.map_err(|error| broken(addr, error))?;

@@ -1,4 +1,5 @@
-//! Serves connections of other nodes: TLS, a hello, then one question at a time, each with a deadline. [`Answers`] gives the answers.
+//! The RPC server. A connection consists of a TLS handshake, a hello, and then one request at a
+//! time, each with a timeout.
 
 use super::{
     directory::Directory,
@@ -30,106 +31,97 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// Deadline of the handshake and the hello of a new connection.
+/// Timeout for the TLS handshake and the hello together.
 const HELLO_DEADLINE: Duration = Duration::from_secs(3);
-/// A stranger's connection without a question is closed after this time.
+/// Idle timeout for non-members.
 const STRANGER_DEADLINE: Duration = Duration::from_secs(5);
-/// Deadline of all questions of a stranger's connection, with their answers.
+/// Limit on the total duration of a non-member's connection.
 const STRANGERS_TIME: Duration = Duration::from_secs(60);
-/// An idle connection of a member that does not vote is closed after this time. There may be hundreds of them, and a new connection is made quickly.
+/// Idle timeout for non-voting members. There may be hundreds, and reconnecting is cheap.
 const MEMBER_DEADLINE: Duration = Duration::from_secs(10);
-/// Deadline for sending one answer.
+/// Timeout for writing one response.
 const TRANSFER_DEADLINE: Duration = Duration::from_secs(10);
-/// An older connection is closed, so that what TLS found when it was made does not count for ever. Peers make new ones earlier.
+/// Older connections are closed, so that a certificate check does not hold forever. Clients
+/// reconnect earlier.
 const OLDEST: Duration = Duration::from_secs(15 * 60);
-/// After a failed accept (no file descriptors), so that it is not repeated without end.
+/// Pause after a failed accept, for example when out of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// The other side of a connection.
+/// The identity of a client.
 pub enum Asker {
-    /// A node that is no member now. With an external CA it may have shown a certificate.
+    /// Not a member. With an external CA it may have presented a certificate.
     Stranger {
-        /// As TLS has found it good.
+        /// Verified by TLS.
         certificate: Option<Certificate>,
     },
-    /// A node that was a member when it said hello.
+    /// A member at the time of its hello.
     Member {
-        /// Its number.
         id: NodeId,
-        /// As TLS has found it good.
+        /// Verified by TLS.
         certificate: Box<Certificate>,
     },
 }
 
-/// One connection, as its questions see it.
+/// The context of the requests on one connection.
 pub struct Caller {
-    /// The node that asks.
     pub asker: Asker,
-    /// Its address.
     pub from: SocketAddr,
-    /// The limits that count its failures.
+    /// For recording this client's failures.
     pub limits: ConnectionLimits,
 }
 
-/// A voter of the newest membership in this node's log.
+/// A voter in the newest membership of this node's log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct VotingPeer {
-    /// Its number.
     pub id: NodeId,
-    /// Its name.
     pub name: NodeName,
-    /// Its Raft address.
     pub addr: SocketAddr,
 }
 
 impl VotingPeer {
-    /// Whether it is `id`, and `certificate`, which may name no number, is of the same name.
+    /// True if both `id` and the certificate's name match. The certificate may have no node ID.
     pub fn is(&self, id: NodeId, certificate: &Certificate) -> bool {
         self.id == id && matches!(&certificate.subject, Subject::Node { name, .. } if *name == self.name)
     }
 }
 
-/// The part that the rooms below implement: the voters, and an answer to every question.
+/// The application side of the RPC server.
 pub trait Answers: Send + Sync + 'static {
-    /// The voters of the newest membership in this node's log, committed or not.
+    /// The voters in the newest membership of this node's log, committed or not.
     fn voters(&self) -> Vec<VotingPeer>;
 
-    /// Answers one question. Each answer has a deadline of its own.
+    /// Handles one request. The handler enforces its own timeout.
     fn answer<'a>(&'a self, caller: &'a Caller, question: QuestionFrame) -> BoxFuture<'a, AnswerFrame>;
 }
 
-/// The parts of one node's port. Clones serve the same.
+/// Everything needed to serve RPCs. Clones share state.
 #[derive(Clone)]
 pub struct Port {
-    /// This node.
     pub me: NodeId,
-    /// The members of the cluster.
     pub directory: Directory,
-    /// The certificate that this node presents and the CAs that it trusts.
     pub credentials: Credentials,
-    /// The implementation that answers.
     pub answers: Arc<dyn Answers>,
 }
 
-/// Takes connections until `shutdown`.
+/// Accepts connections until `shutdown`.
 pub async fn serve(listener: TcpListener, port: Port, shutdown: CancellationToken) {
     let own = listener.local_addr().map_or(Ipv4Addr::UNSPECIFIED.into(), |at| at.ip());
     let limits = ConnectionLimits::new(own);
     loop {
         let accepted = tokio::select! {
-            // Cancel-safe, both.
+            // Both arms are cancel-safe.
             () = shutdown.cancelled() => return,
             accepted = stream::accept(&listener) => accepted,
         };
         let (stream, from) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
-                tracing::warn!(%error, "raft connection not accepted");
+                tracing::warn!(%error, "cannot accept a raft connection");
                 sleep(ACCEPT_PAUSE).await;
                 continue;
             }
         };
-        // Connections from a member's address are never refused for failures: otherwise a machine that borrows the address for a moment could shut
+        // Never block a member's address for failures, or anyone who briefly spoofs it could lock
         // the member out.
         let whose = whose(&port, from.ip());
         port.directory.note_caller(from.ip());
@@ -140,7 +132,7 @@ pub async fn serve(listener: TcpListener, port: Port, shutdown: CancellationToke
         let (port, limits, shutdown) = (port.clone(), limits.clone(), shutdown.clone());
         tokio::spawn(async move {
             tokio::select! {
-                // The connection goes with its future.
+                // Dropping the future closes the connection.
                 () = shutdown.cancelled() => {}
                 () = receive(stream, from, &port, limits, slot) => {}
             }
@@ -164,7 +156,7 @@ fn whose(port: &Port, address: IpAddr) -> AddressClass {
 async fn receive(stream: TcpStream, from: SocketAddr, port: &Port, limits: ConnectionLimits, mut slot: ConnectionSlot) {
     let since = Instant::now();
     let met =
-        timeout(HELLO_DEADLINE, meet(stream, port)).await.unwrap_or(Err(NoConversation::Reason("no hello in time".to_owned())));
+        timeout(HELLO_DEADLINE, meet(stream, port)).await.unwrap_or(Err(NoConversation::Reason("timed out waiting for the hello".to_owned())));
     let (mut stream, asker) = match met {
         Ok(met) => met,
         Err(NoConversation::Harmless) => return,
@@ -175,7 +167,7 @@ async fn receive(stream: TcpStream, from: SocketAddr, port: &Port, limits: Conne
             return;
         }
     };
-    // Voters need their connections for elections, so these stay open while they are idle.
+    // Voters need their connections for elections, so idle ones stay open.
     let votes = match &asker {
         Asker::Member { id, certificate } => Some(votes(port, *id, certificate)),
         Asker::Stranger { .. } => None,
@@ -189,14 +181,15 @@ async fn receive(stream: TcpStream, from: SocketAddr, port: &Port, limits: Conne
         converse(&mut stream, &caller, port, since, (MAX_FRAME_BYTES, idle)).await;
         return;
     }
-    // A stranger can only ask to join or for a certificate. A stranger's connection without questions, or without end, would hold a slot of others.
+    // A non-member may only request to join or request a certificate. Idle or endless connections
+    // would waste slots.
     let conversation = converse(&mut stream, &caller, port, since, (MAX_STRANGERS_QUESTION_BYTES, STRANGER_DEADLINE));
     if timeout(STRANGERS_TIME, conversation).await.unwrap_or(0) == 0 && caller.limits.failed(from.ip()) {
-        tracing::warn!(%from, "a stranger's connection without a question, or with too many, was closed");
+        tracing::warn!(%from, "closed a non-member's connection that sent no request or lasted too long");
     }
 }
 
-/// Answers until the other side ends, or is silent or slow for too long. Gives how many questions there were.
+/// Serves requests until the client disconnects or times out. Returns their number.
 async fn converse(stream: &mut Stream, caller: &Caller, port: &Port, since: Instant, (limit, idle): (usize, Duration)) -> u64 {
     let mut asked = 0;
     while let Ok(Ok(Some(question))) = timeout(idle, read_frame::<QuestionFrame>(stream, limit)).await {
@@ -216,7 +209,7 @@ async fn converse(stream: &mut Stream, caller: &Caller, port: &Port, since: Inst
     asked
 }
 
-/// Whether a stranger asks a question that only members may ask.
+/// True if a non-member is calling a members-only method.
 fn is_for_members(caller: &Caller, topic: Topic) -> bool {
     matches!(caller.asker, Asker::Stranger { .. }) && !topic.is_for_strangers()
 }
@@ -229,11 +222,11 @@ fn is_stale(since: Instant, caller: &Caller) -> bool {
     has_ended || since.elapsed() > OLDEST
 }
 
-/// Why a connection ended before its first question.
+/// The reason why a connection ended before its first request.
 enum NoConversation {
-    /// The other side did something wrong.
+    /// A failure that counts against the client.
     Reason(String),
-    /// A harmless end, for instance while a disk is replaced.
+    /// Not counted, for example after a disk replacement.
     Harmless,
 }
 
@@ -241,7 +234,7 @@ async fn meet(stream: TcpStream, port: &Port) -> Result<(Stream, Asker), NoConve
     let reason = |error: &dyn std::fmt::Display| NoConversation::Reason(error.to_string());
     let (mut stream, certificate) = stream::secure(stream, &port.credentials).await.map_err(|e| reason(&e))?;
     let hello = read_frame::<Hello>(&mut stream, MAX_HELLO_BYTES).await.map_err(|e| reason(&e))?;
-    // A client that only tests whether the port is open does no harm.
+    // Probably a port check.
     let hello = hello.ok_or(NoConversation::Harmless)?;
     let refusal =
         wrong_version(hello.version, port.directory.level()).or_else(|| refuse(&hello, port.directory.cluster_id(), port.me));
@@ -251,7 +244,7 @@ async fn meet(stream: TcpStream, port: &Port) -> Result<(Stream, Asker), NoConve
     match met {
         Ok(asker) => Ok((stream, asker)),
         Err(HelloRefusal::SomebodyElse { .. }) => Err(NoConversation::Harmless),
-        // A node that does not know the cluster's level yet calls again at once.
+        // A node that does not know the cluster's level yet retries at once.
         Err(HelloRefusal::WrongVersion { .. }) if Level::of_format(hello.version, PROTOCOL_VERSION).is_some() => {
             Err(NoConversation::Harmless)
         }
@@ -259,7 +252,7 @@ async fn meet(stream: TcpStream, port: &Port) -> Result<(Stream, Asker), NoConve
     }
 }
 
-/// Accepts the versions from the cluster's level up to this build's: this node may be the one that lags.
+/// Accepts any version from the cluster's level up to this build's, since this node may be lagging.
 fn wrong_version(version: u16, cluster: Level) -> Option<HelloRefusal> {
     let is_accepted = Level::of_format(version, PROTOCOL_VERSION).is_some_and(|level| level >= cluster);
     (!is_accepted).then(|| HelloRefusal::WrongVersion { theirs: cluster.format(PROTOCOL_VERSION) })
@@ -272,7 +265,8 @@ fn refuse(hello: &Hello, cluster_id: &str, me: NodeId) -> Option<HelloRefusal> {
     hello.to.filter(|to| *to != me).map(|_| HelloRefusal::SomebodyElse { theirs: me })
 }
 
-/// A node that says hello for a cluster must be a member of it, or still vote: its questions are then checked one by one.
+/// Identifies the client. If its hello names a cluster, it must be a member or still a voter. Each
+/// request is authorised again later.
 fn who(hello: &Hello, certificate: Option<Certificate>, port: &Port) -> Result<Asker, HelloRefusal> {
     if hello.cluster_id.is_none() {
         return Ok(Asker::Stranger { certificate });
@@ -286,12 +280,12 @@ fn who(hello: &Hello, certificate: Option<Certificate>, port: &Port) -> Result<A
     }
 }
 
-/// Whether `id` votes and has shown its own certificate.
+/// True if `id` is a voter and has presented its own certificate.
 fn votes(port: &Port, id: NodeId, certificate: &Certificate) -> bool {
     port.answers.voters().iter().any(|voter| voter.is(id, certificate))
 }
 
-/// Whether a removed node's vote may still be needed.
+/// True if a removed node's vote may still be needed.
 fn still_votes(port: &Port, id: NodeId) -> bool {
     port.answers.voters().iter().any(|voter| voter.id == id)
 }
@@ -305,15 +299,15 @@ mod tests {
     }
 
     #[test]
-    fn members_of_this_cluster_and_strangers_are_heard() {
+    fn own_members_and_non_members_are_accepted() {
         assert_eq!(refuse(&hello(), "a", NodeId(1)), None);
         assert_eq!(refuse(&Hello { cluster_id: None, from: None, to: None, ..hello() }, "a", NodeId(1)), None);
     }
 
     #[test]
-    fn other_versions_other_clusters_and_words_for_a_former_number_are_refused() {
+    fn wrong_version_cluster_or_node_is_rejected() {
         let newer = Hello { version: PROTOCOL_VERSION + 1, ..hello() };
-        assert_eq!(wrong_version(newer.version, Level::FIRST), None, "the caller has applied the finish first");
+        assert_eq!(wrong_version(newer.version, Level::FIRST), None, "the caller may apply `upgrade finish` first");
         let wanted = |theirs| Some(HelloRefusal::WrongVersion { theirs });
         assert_eq!(wrong_version(PROTOCOL_VERSION, Level(2)), wanted(PROTOCOL_VERSION + 1));
         assert_eq!(wrong_version(PROTOCOL_VERSION - 1, Level::FIRST), wanted(PROTOCOL_VERSION));

@@ -1,4 +1,4 @@
-//! Makes and accepts the connections between nodes: TCP, and TLS 1.3 on it. No other file does.
+//! Opens and accepts TLS 1.3 connections between nodes. All such connections are made here.
 
 use crate::{
     link::{
@@ -17,36 +17,30 @@ use std::{
 };
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
-/// The kernel asks the other side of an idle connection after this time whether it is still there: a machine that has lost its power closed nothing.
+/// TCP keepalive idle time. A machine that loses power never closes its connections.
 const ASKED_AFTER: Duration = Duration::from_secs(10);
-/// And so often again, so far apart.
+/// TCP keepalive probe count and interval.
 const ASKED_AGAIN: (u32, Duration) = (3, Duration::from_secs(5));
 
-/// A connection to another node. Boxed, because it is moved and its TLS state is large.
+/// A connection to another node. Boxed because the TLS state is large.
 pub type Stream = Box<TlsStream>;
 
-/// A connection that this node made.
+/// An outbound connection.
 pub struct OpenConnection {
-    /// The bytes.
     pub stream: Stream,
-    /// The other side's certificate.
+    /// The peer's certificate.
     pub certificate: Certificate,
-    /// The CAs that it has shown with its certificate.
+    /// The CAs in the peer's chain.
     pub authorities: Vec<Fingerprint>,
 }
 
-/// Why there is no connection.
 pub enum NotConnected {
-    /// No process listens at the address.
     Tcp(io::Error),
-    /// A process listens, but one side does not trust the other.
     Tls(io::Error),
 }
 
-/// Connects to the node at `addr`, for a member from its `own` address. Cancel-safe; waits as long as TCP and the other side do, the caller sets the deadline.
-///
-/// # Errors
-/// What the operating system says, or TLS.
+/// Connects to `addr`; members connect from their `own` address. Cancel-safe. The caller sets the
+/// timeout.
 pub async fn connect(addr: SocketAddr, own: Option<IpAddr>, credentials: &Credentials) -> Result<OpenConnection, NotConnected> {
     let stream = reach(addr, own).await.and_then(prepared).map_err(NotConnected::Tcp)?;
     let (stream, certificate) = handshake::connect(stream, credentials).await.map_err(NotConnected::Tls)?;
@@ -55,37 +49,34 @@ pub async fn connect(addr: SocketAddr, own: Option<IpAddr>, credentials: &Creden
     Ok(OpenConnection { stream: Box::new(stream), certificate, authorities })
 }
 
-/// Over IPv6 a machine mostly has several addresses, of which the kernel would choose one. The other side knows a member by its own, and counts others as strangers.
+/// An IPv6 host usually has several addresses. Bind to the registered one, or the peer would treat
+/// this node as a non-member.
 async fn reach(addr: SocketAddr, own: Option<IpAddr>) -> io::Result<TcpStream> {
     let Some(own) = own.filter(|own| own.is_ipv6() && addr.is_ipv6()) else { return TcpStream::connect(addr).await };
     let socket = TcpSocket::new_v6()?;
     if let Err(error) = socket.bind(SocketAddr::new(own, 0)) {
-        // The cluster does not know yet that this node has another address now.
-        tracing::debug!(%error, %own, "connecting from whichever address the kernel chooses");
+        // This node's address has changed and the cluster does not know yet.
+        tracing::debug!(%error, %own, "cannot bind to the registered address, letting the kernel choose");
     }
     socket.connect(addr).await
 }
 
-/// Waits for another node to connect. No data has been exchanged then. Cancel-safe.
-///
-/// # Errors
-/// What the operating system says; the listener stays good.
+/// Accepts a TCP connection, before any handshake. Cancel-safe. The listener stays usable after an
+/// error.
 pub async fn accept(listener: &TcpListener) -> io::Result<(TcpStream, SocketAddr)> {
     let (stream, from) = listener.accept().await?;
     Ok((prepared(stream)?, from))
 }
 
-/// Does the TLS handshake with a node that has connected, and gives its certificate; `None`: it has shown none. The caller sets the deadline.
-///
-/// # Errors
-/// TLS's.
+/// Runs the server side of the TLS handshake and returns the client's certificate, if any. The
+/// caller sets the timeout.
 pub async fn secure(stream: TcpStream, credentials: &Credentials) -> io::Result<(Stream, Option<Certificate>)> {
     let (stream, certificate) = handshake::accept(stream, credentials).await?;
     Ok((Box::new(stream), certificate))
 }
 
-/// Every frame is a whole question or answer, so it is sent at once (`TCP_NODELAY`). Connections that nobody uses any more end (`SO_KEEPALIVE`): their number is
-/// limited, and a machine that starts again and again would shut itself and others out.
+/// Sets `TCP_NODELAY`, because each frame is a whole message, and `SO_KEEPALIVE`, because slots are
+/// limited and a machine that keeps rebooting would fill them with dead connections.
 fn prepared(stream: TcpStream) -> io::Result<TcpStream> {
     stream.set_nodelay(true)?;
     let (times, apart) = ASKED_AGAIN;

@@ -1,7 +1,8 @@
-//! The Raft log's file: one redb database, every record with a checksum of ours, every commit durable when it returns.
+//! The Raft log file: a redb database with a checksum on every record and durable commits.
 //!
-//! Commits are two-phase. With redb's one-phase commit a damaged last commit looks like one that a power cut tore, and is rolled back
-//! silently: the node would forget a vote or an entry that it has promised to keep.
+//! Commits are two-phase, which takes 1.8 times as long. With redb's one-phase commit, a corrupt
+//! last commit looks like one torn by a power cut and is silently rolled back. The node would
+//! forget an acknowledged entry, or vote twice in a term.
 
 pub mod migration;
 
@@ -29,32 +30,28 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The format at level 1. The stamp rises with the first record of a higher level, so that an older
-/// build refuses the file.
+/// The format at level 1. The stamp is raised with the first record of a higher level, so that an
+/// older build rejects the file.
 pub const FORMAT: u32 = 15;
-/// Log id, vote, stamp: a few numbers and a cluster id.
+/// Size limit of a log ID, vote or stamp.
 const MAX_SMALL_BYTES: usize = 1 << 10;
-/// The owner reads and writes.
 const PRIVATE: u32 = 0o600;
-/// The log is held in memory; redb's own cache only has to hold a commit.
+/// The log is kept in memory, so redb's cache only needs to hold one commit.
 const CACHE_BYTES: usize = 4 << 20;
 
 const SMALL: TableDefinition<&str, &[u8]> = TableDefinition::new("small");
 const LOG: TableDefinition<u64, &[u8]> = TableDefinition::new("log");
 
-/// The cluster and the node that the log belongs to.
+/// The stamp: the log's format and the node that it belongs to.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct LogOwner {
-    /// Of what format.
     format: u32,
-    /// The cluster.
     pub cluster_id: String,
-    /// The node.
     pub node_id: u64,
 }
 
 impl LogOwner {
-    /// A log of level 1.
+    /// The stamp for a log at level 1.
     pub fn new(cluster_id: &str, node_id: u64) -> Self {
         Self { format: FORMAT, cluster_id: cluster_id.to_owned(), node_id }
     }
@@ -77,47 +74,40 @@ pub fn format_at(level: Level) -> u32 {
     FORMAT + u32::from(level.0) - 1
 }
 
-/// Everything in the file.
+/// The whole content of the file.
 #[derive(Debug, Default)]
 pub struct Contents {
     /// The highest level of its records.
     pub level: Level,
-    /// Last vote.
     pub vote: Option<Vote>,
-    /// The committed index, as of some moment before the end.
+    /// The commit index, which may lag.
     pub committed: Option<LogId>,
-    /// Last entry that a snapshot has replaced.
+    /// The last entry removed in favour of a snapshot.
     pub purged: Option<LogId>,
-    /// The snapshot.
     pub snapshot: Option<StoredSnapshot>,
-    /// The entries, with the length of each.
+    /// The entries, each with its record size.
     pub entries: BTreeMap<u64, (Entry, usize)>,
 }
 
-/// One change of the file. A sealed record has its checksum already.
+/// One change to the file. A sealed record already includes its checksum.
 pub enum DiskChange {
-    /// An entry.
     Append {
-        /// Its index.
         index: u64,
-        /// Its record.
         sealed: Vec<u8>,
     },
-    /// Entries from this index on go.
+    /// Removes entries from this index on.
     TruncateFrom(u64),
-    /// Entries up to this one go.
+    /// Removes entries up to this one.
     Purge(LogId),
-    /// A vote.
     Vote(Vote),
-    /// The committed index.
     Committed(Option<LogId>),
-    /// A snapshot's record.
+    /// A sealed snapshot.
     Snapshot(Vec<u8>),
-    /// Records of this level follow.
+    /// Raises the stamp to this level.
     Level(Level),
 }
 
-/// The open file.
+/// The open log file.
 #[derive(Debug)]
 pub struct Disk {
     database: Database,
@@ -126,10 +116,10 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Makes an empty log. It appears under its name only when it is whole.
+    /// Creates an empty log atomically.
     ///
     /// # Errors
-    /// [`StoreError::Exists`], or what the file system says.
+    /// [`StoreError::Exists`], or an I/O error.
     pub fn create(path: &Path, stamp: &LogOwner) -> Result<(), StoreError> {
         let io = |doing| move |source| StoreError::Io { path: path.to_owned(), doing, source };
         if path.try_exists().map_err(io("create"))? {
@@ -138,10 +128,7 @@ impl Disk {
         Self::build(path, stamp, &[])
     }
 
-    /// Puts a new log in the place of whatever is at `path`, which stays as `kept`.
-    ///
-    /// # Errors
-    /// What the file system says.
+    /// Atomically replaces the log at `path`. The old one remains as `kept`.
     pub fn replace(path: &Path, kept: &Path, stamp: &LogOwner, content: &[DiskChange]) -> Result<(), StoreError> {
         let linked = if_there(fs::remove_file(kept)).and_then(|()| if_there(fs::hard_link(path, kept)));
         linked.map_err(|source| StoreError::Io { path: path.to_owned(), doing: "replace", source })?;
@@ -168,9 +155,6 @@ impl Disk {
     }
 
     /// Removes a log that belongs to no member.
-    ///
-    /// # Errors
-    /// What the file system says.
     pub fn discard(path: &Path) -> Result<(), StoreError> {
         let io = |source| StoreError::Io { path: path.to_owned(), doing: "remove", source };
         if_there(fs::remove_file(path)).and_then(|()| sync_parent(path)).map_err(io)
@@ -185,10 +169,11 @@ impl Disk {
         Ok(())
     }
 
-    /// Opens the log, verifies every page and every record of it, and reads all of it.
+    /// Opens the log, verifies every page and record, and reads all of it.
     ///
     /// # Errors
-    /// The first fault in the file. Nothing is repaired by forgetting: that could break a promise to other nodes.
+    /// The first fault found. Nothing is repaired by dropping data, which could break a promise
+    /// made to other nodes.
     pub fn open(path: &Path, expected: &LogOwner) -> Result<(Self, Contents), StoreError> {
         let length = match fs::metadata(path) {
             Ok(metadata) => metadata.len(),
@@ -198,7 +183,7 @@ impl Disk {
         if length == 0 {
             return Err(damaged(path, "it is empty"));
         }
-        // The log holds the keys that datagrams are sealed with.
+        // The log contains the gossip keys.
         fs::set_permissions(path, fs::Permissions::from_mode(PRIVATE)).map_err(|source| StoreError::Io {
             path: path.to_owned(),
             doing: "open",
@@ -206,7 +191,7 @@ impl Disk {
         })?;
         let disk = Self { database: open_database(path)?, path: path.to_owned(), owner: expected.clone() };
         let read = catch_unwind(AssertUnwindSafe(|| disk.read(expected)));
-        let contents = read.unwrap_or_else(|_| Err(damaged(path, "reading it fails on an internal check")))?;
+        let contents = read.unwrap_or_else(|_| Err(damaged(path, "redb panicked while reading it")))?;
         contents.verify().map_err(|what| damaged(path, what))?;
         Ok((disk, contents))
     }
@@ -216,7 +201,7 @@ impl Disk {
         let transaction = self.database.begin_read().map_err(|e| failed(e.into()))?;
         let small = transaction.open_table(SMALL).map_err(|e| failed(e.into()))?;
         let stamp: LogOwner =
-            self.value(&small, "stamp", MAX_SMALL_BYTES)?.ok_or_else(|| damaged(&self.path, "it does not say whose it is"))?;
+            self.value(&small, "stamp", MAX_SMALL_BYTES)?.ok_or_else(|| damaged(&self.path, "it has no owner stamp"))?;
         let mut contents = Contents {
             level: self.check_stamp(&stamp, expected)?,
             vote: self.small(&small, "vote")?,
@@ -268,13 +253,13 @@ impl Disk {
         damaged(&self.path, error.to_string())
     }
 
-    /// Writes all of `changes`, in their order, or none. Durable when it returns.
+    /// Writes `changes` atomically and durably, in order.
     ///
     /// # Errors
-    /// What is on disk is not known then: the caller writes nothing more.
+    /// The file's content is unknown after an error, so the caller must stop writing.
     pub fn write(&self, changes: &[DiskChange]) -> Result<(), StoreError> {
         let written = catch_unwind(AssertUnwindSafe(|| self.try_write(changes)));
-        let written = written.unwrap_or_else(|_| Err(redb::Error::Corrupted("writing fails on an internal check".to_owned())));
+        let written = written.unwrap_or_else(|_| Err(redb::Error::Corrupted("redb panicked while writing".to_owned())));
         written.map_err(|error| failure(&self.path, "write", error))
     }
 
@@ -306,7 +291,7 @@ impl Disk {
 }
 
 impl Contents {
-    /// Whether the parts fit together.
+    /// Checks that entries, snapshot and commit index are consistent.
     fn verify(&self) -> Result<(), String> {
         let mut next = self.purged.as_ref().map_or(0, |id| id.index + 1);
         let mut last = self.purged;
@@ -323,21 +308,21 @@ impl Contents {
         }
         let snapshot_end = self.snapshot.as_ref().and_then(|snapshot| snapshot.meta.last_log_id);
         if self.purged > snapshot_end {
-            return Err(format!("entries before {next} are gone and no snapshot has them"));
+            return Err(format!("entries before {next} were purged but no snapshot covers them"));
         }
         if self.committed > last.max(snapshot_end) {
-            return Err("its end is missing".to_owned());
+            return Err("it ends before its commit index".to_owned());
         }
         Ok(())
     }
 }
 
-/// An entry's record.
+/// Encodes an entry with its checksum.
 pub fn seal_entry(entry: &Entry) -> Result<Vec<u8>, CodecError> {
     record::seal(&entry_place(entry.log_id().index), &entry.to_wire(), MAX_ENTRY_BYTES)
 }
 
-/// A snapshot's record.
+/// Encodes a snapshot with its checksum.
 pub fn seal_snapshot(snapshot: &StoredSnapshot) -> Result<Vec<u8>, CodecError> {
     record::seal("snapshot", snapshot, MAX_SNAPSHOT_BYTES)
 }
@@ -361,11 +346,11 @@ fn open_database(path: &Path) -> Result<Database, StoreError> {
         Ok(Ok(database)) => Ok(database),
         Ok(Err(DatabaseError::DatabaseAlreadyOpen)) => Err(StoreError::InUse { path: path.to_owned() }),
         Ok(Err(error)) => Err(failure(path, "open", error.into())),
-        Err(_) => Err(damaged(path, "opening it fails on an internal check")),
+        Err(_) => Err(damaged(path, "redb panicked while opening it")),
     }
 }
 
-/// Tells damage from what the operating system refused.
+/// Distinguishes corruption from I/O errors.
 fn failure(path: &Path, doing: &'static str, error: redb::Error) -> StoreError {
     use io::ErrorKind::{InvalidData, UnexpectedEof};
     match error {
@@ -381,7 +366,7 @@ fn damaged(path: &Path, what: impl Into<String>) -> StoreError {
     StoreError::Damaged { path: path.to_owned(), what: what.into() }
 }
 
-/// Only the owner may read the file, also in the moment in which it is made.
+/// Creates a file that only its owner can read from the start.
 fn create_private(path: &Path) -> io::Result<fs::File> {
     fs::OpenOptions::new().read(true).write(true).create_new(true).mode(PRIVATE).open(path)
 }

@@ -1,4 +1,4 @@
-//! openraft's log: read from memory, written by the writer's thread.
+//! openraft's log storage. Reads come from memory; writes go to the writer thread.
 
 use super::{
     disk::{Contents, Disk, LogOwner, StoredSnapshot, migration, seal_entry, seal_snapshot},
@@ -31,7 +31,7 @@ use std::{
 };
 use tokio::sync::{mpsc, oneshot, watch};
 
-/// How long the guard may take to answer. It normally answers over a socketpair within a fraction of a millisecond.
+/// Timeout for the guard's acknowledgement, which normally takes well under a millisecond.
 const SINK_DEADLINE: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
@@ -40,7 +40,7 @@ struct LogInMemory {
     vote: Option<Vote>,
     committed: Option<LogId>,
     purged: Option<LogId>,
-    /// Every entry with the length of its record. Snapshots keep them few.
+    /// Entries with their record sizes. Snapshots keep their number small.
     entries: BTreeMap<u64, (Entry, usize)>,
 }
 
@@ -54,7 +54,7 @@ impl LogInMemory {
     }
 }
 
-/// The log. Clones share it.
+/// The log. Clones share state.
 #[derive(Clone)]
 pub struct LogStore {
     memory: Arc<Mutex<LogInMemory>>,
@@ -65,10 +65,11 @@ pub struct LogStore {
 }
 
 impl LogStore {
-    /// Opens the log in `data_dir` and tells `membership_observer` the effective membership in it. Gives the log and the snapshot in it.
+    /// Opens the log in `data_dir` and reports its effective membership to `membership_observer`.
+    /// Also returns the stored snapshot.
     ///
     /// # Errors
-    /// The file is damaged, or the guard could not be told.
+    /// The file is damaged, or the guard did not acknowledge.
     pub async fn open(
         data_dir: &Path,
         stamp: &LogOwner,
@@ -79,7 +80,7 @@ impl LogStore {
         Self::start(disk, contents, path, membership_observer, SINK_DEADLINE).await
     }
 
-    /// Starts the writer over an open file.
+    /// Starts the writer thread on an open file.
     pub(super) async fn start(
         disk: Disk,
         contents: Contents,
@@ -114,12 +115,12 @@ impl LogStore {
         Ok((Self { memory, commands, failure, slow_commits, path: Arc::new(path) }, snapshot))
     }
 
-    /// The first failure, once there is one. Nothing is stored after it.
+    /// The first write failure, after which nothing more is stored.
     pub fn failure(&self) -> watch::Receiver<Option<Arc<StoreError>>> {
         self.failure.clone()
     }
 
-    /// How long commits take, if the disk is slow.
+    /// The commit latency, if the disk is slow.
     pub fn slow_commits(&self) -> Option<Duration> {
         *self.slow_commits.borrow()
     }
@@ -129,12 +130,12 @@ impl LogStore {
         self.memory().vote
     }
 
-    /// Whether the log has this entry, or a snapshot that may hold it.
+    /// True if the log contains this entry, or a snapshot may cover it.
     pub fn has(&self, id: &LogId) -> bool {
         self.memory().has(id)
     }
 
-    /// Whether a log with this entry lacks some entry that this node knows to be committed.
+    /// True if a log that contains `id` must lack an entry that this node knows to be committed.
     pub fn contradicts_committed(&self, id: &LogId) -> bool {
         let memory = self.memory();
         memory.committed.max(memory.purged).is_some_and(|committed| match id.index <= committed.index {
@@ -143,7 +144,7 @@ impl LogStore {
         })
     }
 
-    /// Has the stamp raised before the first record of a higher level is written.
+    /// Raises the stamp before the first record of a higher level is written.
     async fn raise_level(&self, level: Level) -> io::Result<()> {
         if level > self.memory().level {
             self.commands.send(LogCommand::Level(level)).await.map_err(|_| self.stopped())?;
@@ -152,15 +153,12 @@ impl LogStore {
         Ok(())
     }
 
-    /// Length of all entries that are held.
+    /// Total size of the entries in memory.
     pub fn bytes(&self) -> usize {
         self.memory().entries.values().map(|(_, bytes)| bytes).sum()
     }
 
-    /// Stores a snapshot in the place of the former one, unless that one is newer.
-    ///
-    /// # Errors
-    /// One that is too long, or the log's failure.
+    /// Stores a snapshot, unless the stored one is newer.
     pub async fn save_snapshot(&self, snapshot: &StoredSnapshot) -> io::Result<()> {
         let sealed = seal_snapshot(snapshot).map_err(|error| self.too_long("a snapshot", &error))?;
         let (end, membership) = (snapshot.meta.last_log_id, snapshot.meta.last_membership.clone());
@@ -168,10 +166,7 @@ impl LogStore {
         self.ask(|done| LogCommand::Snapshot { end, membership, sealed, done }).await
     }
 
-    /// Makes everything durable and closes the file. Every later call fails.
-    ///
-    /// # Errors
-    /// The log's failure.
+    /// Flushes and closes the file. All later calls fail.
     pub async fn close(&self) -> io::Result<()> {
         self.ask(LogCommand::Close).await
     }
@@ -191,7 +186,7 @@ impl LogStore {
     }
 
     fn memory(&self) -> MutexGuard<'_, LogInMemory> {
-        self.memory.lock().expect("no holder of this lock panics")
+        self.memory.lock().expect("the lock is not poisoned")
     }
 }
 

@@ -1,4 +1,4 @@
-//! The part of `raft` that touches files, and is plugged into openraft.
+//! openraft's storage and network implementations.
 
 pub mod disk;
 pub mod log_store;

@@ -1,4 +1,4 @@
-//! openraft's network over the connections of `peers`.
+//! openraft's network implementation, on top of the RPC pool.
 
 use crate::{
     clock::{BootClock, Clock},
@@ -33,28 +33,25 @@ use std::{
 
 type Failed = RPCError<TypeConfig>;
 
-/// Makes openraft's clients.
+/// The factory for openraft's clients.
 #[derive(Clone)]
 pub struct RaftNetwork {
-    /// The connections.
     peers: Peers,
-    /// The directory, which knows the voters; `None`: a founder, which is alone.
+    /// Knows the voters. `None` while founding, when there are no peers.
     directory: Option<Directory>,
-    /// How long a follower may take to make entries durable.
+    /// Bounds how long a follower may take to store entries.
     timing: RaftTiming,
-    /// Whom heartbeats go to.
     recipients: Recipients,
     backing: Backing,
     later_votes: Arc<Mutex<LaterVotes>>,
 }
 
 impl RaftNetwork {
-    /// A network over these connections.
     pub fn new(peers: Peers, directory: Option<Directory>, timing: RaftTiming, recipients: Recipients) -> Self {
         Self { peers, directory, timing, recipients, backing: Backing::default(), later_votes: Arc::default() }
     }
 
-    /// What its messages say of this node while it leads.
+    /// The quorum flag that its messages carry.
     pub fn backing(&self) -> Backing {
         self.backing.clone()
     }
@@ -67,7 +64,7 @@ pub struct RaftClient {
     to: NodeId,
     addr: SocketAddr,
     append_within: Duration,
-    /// Where it is for heartbeats: whom they go to.
+    /// Set only for heartbeat clients.
     recipients: Option<Recipients>,
     backing: Backing,
     later_votes: Arc<Mutex<LaterVotes>>,
@@ -105,22 +102,23 @@ impl RaftClient {
         }
     }
 
-    /// A leader accepts a later term from any voter, and seldom from other nodes.
+    /// Filters a higher vote in a response: always accepted from a voter, rate limited from others.
     fn later_vote(&self, theirs: Vote, ours: &Vote) -> Result<Vote, Unreachable<TypeConfig>> {
-        // After a disk restore, the later vote may be this node's own. openraft would not step down for that.
+        // After a disk restore, the higher vote may be this node's own. openraft would not step
+        // down for that.
         let is_own = theirs.leader_id.node_id == ours.leader_id.node_id;
         let theirs = if is_own { Vote::new(theirs.leader_id.term, 0) } else { theirs };
         if self.directory.as_ref().is_none_or(|directory| directory.is_voter(self.to)) {
             return Ok(theirs);
         }
-        let mut later_votes = self.later_votes.lock().expect("no holder of this lock panics");
+        let mut later_votes = self.later_votes.lock().expect("the lock is not poisoned");
         let believed = later_votes.believed(&theirs, ours, BootClock.now());
-        tracing::warn!(node = %self.to, term = theirs.leader_id.term, believed = believed.is_some(), "a node that does not vote answered with a later term");
-        believed.ok_or_else(|| Unreachable::from_string(format!("{} does not vote, and answered with a later term", self.to)))
+        tracing::warn!(node = %self.to, term = theirs.leader_id.term, believed = believed.is_some(), "a non-voter responded with a higher term");
+        believed.ok_or_else(|| Unreachable::from_string(format!("{} is not a voter and responded with a higher term", self.to)))
     }
 
     fn unexpected(&self) -> Unreachable<TypeConfig> {
-        Unreachable::from_string(format!("{} answers something else", self.addr))
+        Unreachable::from_string(format!("{} sent the wrong kind of response", self.addr))
     }
 
     async fn ask_vote(&self, request: RaftRequest, option: &RPCOption) -> Result<VoteResponse<TypeConfig>, Failed> {
@@ -140,10 +138,11 @@ impl RaftNetworkV2<TypeConfig> for RaftClient {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, Failed> {
         if self.recipients.as_ref().is_some_and(|recipients| !recipients.has(self.to)) {
-            // Not said to have been heard: openraft would count that as an acknowledgement.
-            return Err(Unreachable::from_string("this heartbeat is for others").into());
+            // Return an error, because openraft would count success as an acknowledgement.
+            return Err(Unreachable::from_string("this heartbeat is only for voters").into());
         }
-        // openraft allows one heartbeat's time, which a slow disk exceeds at every entry; heartbeats themselves it bounds on its own.
+        // openraft allows one heartbeat interval, which a slow disk exceeds for every entry. It
+        // enforces the timeout of heartbeats itself.
         let within = option.hard_ttl().max(self.append_within);
         let ours = request.vote;
         self.peers.require_level(request.entries.iter().map(level_of).max().unwrap_or_default());
@@ -179,7 +178,7 @@ impl RaftNetworkV2<TypeConfig> for RaftClient {
         self.peers.require_level(packed::level_of(&snapshot.snapshot));
         let request = RaftRequest::Snapshot { vote, is_backed, meta: snapshot.meta, data: snapshot.snapshot };
         tokio::select! {
-            // Cancel-safe: a call that is dropped drops its connection.
+            // Cancel-safe: dropping a call drops its connection.
             answer = self.call(request, option.hard_ttl()) => match answer.map_err(StreamingError::Unreachable)? {
                 RaftAnswer::Snapshot(response) if response.vote > vote => {
                     let later = self.later_vote(response.vote, &vote).map_err(StreamingError::Unreachable)?;

@@ -1,4 +1,4 @@
-//! A directory for one test, removed when the test ends.
+//! A temporary directory for tests.
 
 use std::{
     fs,
@@ -6,12 +6,12 @@ use std::{
     sync::atomic::{AtomicU32, Ordering},
 };
 
-/// Removed with everything in it when dropped.
+/// Removed with its content on drop.
 pub struct Scratch(PathBuf);
 
 impl Scratch {
-    /// A new one, in memory where there is such a place: some tests wait for a thousand commits.
-    #[expect(clippy::new_without_default, reason = "it makes a directory, which no default should")]
+    /// Uses `/dev/shm` if it exists, because some tests wait for a thousand commits.
+    #[expect(clippy::new_without_default, reason = "creating a directory is too much for a default")]
     pub fn new() -> Self {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
@@ -23,14 +23,13 @@ impl Scratch {
         Self(path)
     }
 
-    /// One inside this one.
+    /// Creates a subdirectory.
     pub fn nested(&self) -> Self {
         let path = self.0.join("nested");
         fs::create_dir_all(&path).unwrap();
         Self(path)
     }
 
-    /// Where it is.
     pub fn path(&self) -> &Path {
         &self.0
     }

@@ -1,4 +1,5 @@
-//! openraft's state machine: applies committed changes to the cluster's state, publishes it, makes and takes snapshots of it.
+//! openraft's state machine: applies committed changes, publishes the state, and builds and
+//! installs snapshots.
 
 use super::{disk::StoredSnapshot, log_store::LogStore};
 use crate::{
@@ -29,40 +30,42 @@ use std::{
 };
 use tokio::sync::{broadcast, watch};
 
-/// The version of snapshots at level 1; it rises with the level.
+/// The snapshot version at level 1. It rises with the level.
 pub const VERSION: u16 = 14;
-/// Chunks of entries whose events wait to be written down: at a start many are applied at once. The oldest go first.
+/// Capacity of the event channel, in chunks. Many are applied at once at startup; the oldest are
+/// dropped.
 const EVENTS: usize = 64;
-/// Entries applied between two publications. Each publication copies the state as long as a reader holds the last one.
+/// Entries applied per publication. Each publication copies the state if a reader still holds the
+/// last one.
 const CHUNK: usize = 64;
 
-/// Whether `data` is a snapshot that this version can take. Asked before openraft is given it: openraft stops for good on one that is not.
+/// True if this version can install the snapshot. Check first: openraft stops permanently on a bad
+/// one.
 pub fn is_readable(data: &[u8]) -> bool {
     decode(data).is_ok()
 }
 
-/// A snapshot's bytes, at the state's own level.
+/// Encodes a snapshot at the state's own level.
 pub fn encode(state: &ClusterState) -> Result<Vec<u8>, CodecError> {
     packed::pack_at(&(state.level.format(VERSION), state), state.level, MAX_SNAPSHOT_BYTES)
 }
 
-/// The state in a snapshot of any supported level.
+/// Decodes a snapshot of any supported level.
 pub fn decode(data: &[u8]) -> io::Result<ClusterState> {
     let (version, state): (u16, ClusterState) = packed::unpack(data, MAX_SNAPSHOT_BYTES).map_err(io::Error::other)?;
     let level = packed::level_of(data);
     if version != level.format(VERSION) || state.level != level {
-        return Err(io::Error::other(format!("the snapshot has version {version}, which does not fit level {level}")));
+        return Err(io::Error::other(format!("the snapshot has version {version}, which does not match level {level}")));
     }
     Ok(state)
 }
 
-/// The state, with the entry and the membership that it belongs to.
+/// The state with its log position and membership.
 #[derive(Debug, Default)]
 pub struct AppliedState {
     pub(in crate::raft) meta: SnapshotMeta,
-    /// The last change of rules or drains since the snapshot.
+    /// The last change to the configuration or to drains since the snapshot.
     pub(in crate::raft) last_change: Option<LogId>,
-    /// The state.
     pub state: Arc<ClusterState>,
 }
 
@@ -72,10 +75,7 @@ impl AppliedState {
         self.meta.last_log_id.map_or(0, |id| id.index)
     }
 
-    /// The bytes of a snapshot.
-    ///
-    /// # Errors
-    /// It is too long.
+    /// Encodes the state as a snapshot. Fails if it is too long.
     pub fn encode(&self) -> Result<Vec<u8>, CodecError> {
         encode(&self.state)
     }
@@ -102,7 +102,7 @@ impl io::Write for Hasher {
     }
 }
 
-/// The state and its snapshots.
+/// The replicated state and its snapshots.
 pub struct StateMachine {
     applied: Option<LogId>,
     last_change: Option<LogId>,
@@ -115,7 +115,7 @@ pub struct StateMachine {
     snapshots: Snapshots,
 }
 
-/// The snapshots: the newest one in memory, and the ones on disk.
+/// Saves snapshots to disk and caches the newest.
 #[derive(Clone)]
 struct Snapshots {
     log: LogStore,
@@ -125,7 +125,7 @@ struct Snapshots {
 impl Snapshots {
     async fn save(&self, snapshot: StoredSnapshot) -> io::Result<()> {
         self.log.save_snapshot(&snapshot).await?;
-        let mut newest = self.newest.lock().expect("no holder of this lock panics");
+        let mut newest = self.newest.lock().expect("the lock is not poisoned");
         let older = newest.as_ref().is_none_or(|newest| newest.meta.last_log_id <= snapshot.meta.last_log_id);
         if older {
             *newest = Some(snapshot);
@@ -135,7 +135,8 @@ impl Snapshots {
 }
 
 impl StateMachine {
-    /// Begins with an empty state; openraft gives it the stored snapshot and the committed entries after it.
+    /// Starts with an empty state. openraft then installs the stored snapshot and applies the
+    /// committed entries.
     pub fn new(log: LogStore, stored: Option<StoredSnapshot>) -> (Self, watch::Receiver<Published>) {
         let (publish, published) = watch::channel(Published::default());
         let (events, _) = broadcast::channel(EVENTS);
@@ -158,13 +159,13 @@ impl StateMachine {
         )
     }
 
-    /// The state, for the one task that is to run first when it has changed. Tasks run in the order in which they were woken, and one watch wakes all who wait for it in
-    /// any order.
+    /// A separate channel for the one task that must run first after a change. Tasks run in the
+    /// order in which they are woken, and a shared `watch` wakes its receivers in any order.
     pub fn first_state(&self) -> watch::Receiver<Arc<ClusterState>> {
         self.first.subscribe()
     }
 
-    /// The state with its place in the log.
+    /// The state with its log position.
     pub fn whole_state(&self) -> watch::Receiver<Arc<AppliedState>> {
         self.whole.subscribe()
     }
@@ -173,12 +174,12 @@ impl StateMachine {
         SnapshotMeta { last_log_id: self.applied, last_membership: self.membership.clone() }
     }
 
-    /// What entries change from now on. Whoever does not keep up misses the oldest.
+    /// Events from entries applied from now on. A slow receiver misses the oldest.
     pub fn events(&self) -> broadcast::Receiver<Arc<Vec<Event>>> {
         self.events.subscribe()
     }
 
-    /// Adds to `events` what the entry has changed.
+    /// Applies an entry and appends its events to `events`.
     fn apply_entry(&mut self, entry: Entry, events: &mut Vec<Event>) -> Result<AppliedEntry, CodecError> {
         let id = entry.log_id();
         self.applied = Some(id);
@@ -246,10 +247,11 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             for (entry, responder) in chunk {
                 results.push((self.apply_entry(entry, &mut events).map_err(io::Error::other)?, responder));
             }
-            // The state is published before the caller is answered, and before events are written down: the kernel is changed first.
+            // Publish before responding and before sending events, so that the kernel is updated
+            // first.
             self.publish();
             if !events.is_empty() {
-                // Nobody has to listen.
+                // There may be no receiver.
                 let _ = self.events.send(Arc::new(events));
             }
             for (result, responder) in results {
@@ -276,7 +278,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<SnapshotOf<TypeConfig, Vec<u8>>>, io::Error> {
-        let newest = self.snapshots.newest.lock().expect("no holder of this lock panics").clone();
+        let newest = self.snapshots.newest.lock().expect("the lock is not poisoned").clone();
         Ok(newest.map(|snapshot| Snapshot { meta: snapshot.meta, snapshot: snapshot.data }))
     }
 }

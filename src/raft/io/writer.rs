@@ -1,4 +1,5 @@
-//! The only thread that writes the Raft log: it takes the queued commands, tells the guard the voters, commits once, then answers.
+//! The thread that writes the Raft log. For each batch of commands it updates the guard, commits
+//! once, and replies.
 
 use super::{
     disk::{Disk, DiskChange},
@@ -18,57 +19,50 @@ use tokio::{
     time::{Instant, timeout, timeout_at},
 };
 
-/// Commands that wait for the thread. openraft itself waits for votes, truncations and purges, so only appends queue up; with a full queue openraft
-/// waits for the disk.
+/// Queue capacity. Only appends accumulate, because openraft waits for votes, truncations and
+/// purges. A full queue makes it wait for the disk.
 pub const QUEUE: usize = 256;
-/// Commands in one commit.
+/// Maximum commands per commit.
 const BATCH: usize = 128;
-/// Bytes in one commit, about.
+/// Approximate maximum bytes per commit.
 const BATCH_BYTES: usize = 8 << 20;
-/// The committed index is written with the next entry, or after this time. A restart acts on a state that is at most so old.
+/// The commit index is written with the next entry, or after this delay. This bounds how stale the
+/// state is after a restart.
 const COMMITTED_DELAY: Duration = Duration::from_millis(100);
 
-/// A slow disk is measured again after this time without a vote, and a reserved vote is released.
+/// After this long without a vote, a slow disk is measured again and a reserved vote is released.
 const RECHECK: Duration = Duration::from_secs(10);
-/// Larger commits say nothing about the disk's latency.
+/// Larger commits are not used to measure latency.
 const MEASURED_BYTES: usize = 256 << 10;
 
-/// Tells the caller that its command is durable, or why not.
+/// Reports whether a command is durable.
 pub type DurabilitySender = oneshot::Sender<Result<(), Arc<StoreError>>>;
 
-/// A command to the log.
 pub enum LogCommand {
-    /// Append entries.
     Append {
-        /// Index and record of each.
+        /// Index and record of each entry.
         sealed: Vec<(u64, Vec<u8>)>,
-        /// Those of them that are memberships.
+        /// The membership entries among them.
         memberships: Vec<(u64, StoredMembership)>,
-        /// openraft's callback.
         done: IOFlushed<TypeConfig>,
     },
-    /// Remember a vote.
     Vote(Vote, DurabilitySender),
-    /// Raise the stamp.
+    /// Raises the stamp.
     Level(Level),
-    /// Store the committed index soon.
+    /// Stores the commit index lazily.
     Committed(Option<LogId>),
-    /// Remove entries from this index on.
+    /// Removes entries from this index on.
     TruncateFrom(u64, DurabilitySender),
-    /// Remove entries up to this one.
+    /// Removes entries up to this one.
     Purge(LogId, DurabilitySender),
-    /// Put this snapshot in the place of the former one, unless that one is newer.
+    /// Stores a snapshot, unless the stored one is newer.
     Snapshot {
-        /// Up to where.
         end: Option<LogId>,
-        /// The membership there.
         membership: StoredMembership,
-        /// Its record.
         sealed: Vec<u8>,
-        /// The answer.
         done: DurabilitySender,
     },
-    /// Write everything that is queued, close the file, end.
+    /// Flushes the queue, closes the file and ends the thread.
     Close(DurabilitySender),
 }
 
@@ -86,7 +80,8 @@ impl LogCommand {
         }
     }
 
-    /// A command that may change who votes ends its batch, so that the guard is told of each membership before it is reported as stored.
+    /// A command that may change the voters ends its batch, so that the guard learns each
+    /// membership before it is reported as stored.
     fn ends_batch(&self) -> bool {
         match self {
             LogCommand::Append { memberships, .. } => !memberships.is_empty(),
@@ -105,35 +100,28 @@ impl WriteReply {
     fn send(self, result: &Result<(), Arc<StoreError>>) {
         match self {
             WriteReply::Flushed(done) => done.io_completed(result.clone().map_err(std::io::Error::other)),
-            // The caller may have been cancelled; the log is right either way.
+            // The caller may have been cancelled, which does not affect the log.
             WriteReply::Stored(done) => drop(done.send(result.clone())),
         }
     }
 }
 
-/// The thread's state.
+/// The writer thread's state.
 pub struct LogWriter {
-    /// The file.
     pub disk: Disk,
-    /// Where it is, for errors that are not its own.
+    /// For error messages.
     pub path: PathBuf,
-    /// The memberships in it.
     pub memberships: StoredMemberships,
-    /// The membership observer, which is told of them.
     pub membership_observer: Arc<dyn MembershipObserver>,
-    /// Deadline of the membership observer.
+    /// Timeout for the membership observer.
     pub sink_deadline: Duration,
-    /// End of the stored snapshot.
     pub snapshot_end: Option<LogId>,
-    /// The queue of commands.
     pub commands: mpsc::Receiver<LogCommand>,
-    /// First failure; nothing is written after it.
+    /// The first failure, after which nothing is written.
     pub failure: watch::Sender<Option<Arc<StoreError>>>,
-    /// Last known as committed.
     pub committed: Option<LogId>,
-    /// When that is to be on disk, where it is not.
+    /// When the commit index must be written, if it is pending.
     pub committed_due: Option<Instant>,
-    /// The disk's recent speed.
     pub slow_disk: SlowDisk,
     /// The median commit time, while the disk is slow.
     pub slow_commits: watch::Sender<Option<Duration>>,
@@ -142,13 +130,10 @@ pub struct LogWriter {
 }
 
 impl LogWriter {
-    /// Starts the thread. `told` resolves when the membership observer knows the effective membership on disk; the thread ends at
-    /// [`LogCommand::Close`], or when all senders of commands are gone.
-    ///
-    /// # Errors
-    /// No thread, no timers.
+    /// Starts the thread. The sender fires once the observer has the stored membership. The thread
+    /// ends on [`LogCommand::Close`] or when all command senders are dropped.
     pub fn spawn(self, told: DurabilitySender) -> std::io::Result<std::thread::JoinHandle<()>> {
-        // The thread has a runtime of its own: commits block only that.
+        // A separate runtime, so that commits block nothing else.
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
         std::thread::Builder::new().name("raft-log".to_owned()).spawn(move || runtime.block_on(self.run(told)))
     }
@@ -156,7 +141,7 @@ impl LogWriter {
     async fn run(mut self, told: DurabilitySender) {
         let first = self.tell().await;
         let works = first.is_ok();
-        // When the start was cancelled, no receiver is left, and no commands come either.
+        // If startup was cancelled, there is no receiver and no commands will come.
         let _ = told.send(first.map_err(Arc::new));
         if !works {
             return;
@@ -167,7 +152,7 @@ impl LogWriter {
             let result = self.store(changes, close.is_some(), is_small).await;
             replies.into_iter().for_each(|reply| reply.send(&result));
             if let Some(done) = close {
-                // The caller may open the file again as soon as it is answered.
+                // The caller may reopen the file as soon as it gets the reply.
                 drop(self);
                 let _ = done.send(result);
                 return;
@@ -175,7 +160,8 @@ impl LogWriter {
         }
     }
 
-    /// The queued commands; empty when only the committed index or a recheck is due; `None` when all senders are gone.
+    /// The next batch: empty if only the commit index or a recheck is due, `None` if all senders
+    /// are gone.
     async fn next_batch(&mut self) -> Option<Vec<LogCommand>> {
         let first = match self.committed_due.into_iter().chain(self.recheck_due).min() {
             None => self.commands.recv().await?,
@@ -241,8 +227,8 @@ impl LogWriter {
         (changes, replies, close)
     }
 
-    /// The guard is told first, then the disk is written: the guard knows every membership that is reported as stored (docs/lease.md, "Known before
-    /// stored").
+    /// Updates the guard before writing, so that it knows every membership that is reported as
+    /// stored (see docs/internals/lease.md).
     async fn store(&mut self, mut changes: Vec<DiskChange>, closing: bool, measure: bool) -> Result<(), Arc<StoreError>> {
         if self.failure.borrow().is_some() {
             (self.committed_due, self.recheck_due) = (None, None);
@@ -297,7 +283,7 @@ impl LogWriter {
                 Ok(())
             }
             Ok(Err(error)) => Err(untold(error.to_string())),
-            Err(_) => Err(untold(format!("the guard does not answer for {deadline:?}"))),
+            Err(_) => Err(untold(format!("the guard did not respond within {deadline:?}"))),
         }
     }
 }

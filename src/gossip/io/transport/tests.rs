@@ -1,4 +1,4 @@
-//! Datagrams over loopback.
+//! Tests of the gossip transport over loopback.
 
 mod attacks;
 
@@ -58,7 +58,7 @@ fn nodes(clusters: [&str; 3]) -> [Node; 3] {
 }
 
 #[tokio::test]
-async fn only_whole_messages_of_members_come_through_the_first_after_a_notice() {
+async fn only_valid_member_messages_are_delivered() {
     let [here, there, stranger] = nodes(["blue", "blue", "green"]);
     let mut receiver = here.transport.open(here.addr).await.unwrap();
     let mut sender = there.transport.open(there.addr).await.unwrap();
@@ -67,12 +67,12 @@ async fn only_whole_messages_of_members_come_through_the_first_after_a_notice() 
     bare.send_to(&[7; HEADER_BYTES + 100], here.addr).await.unwrap();
     stranger.transport.open(stranger.addr).await.unwrap().send(here.addr, ChitchatMessage::BadCluster).await.unwrap();
     sender.send(here.addr, ChitchatMessage::BadCluster).await.unwrap();
-    // The sender serves its socket too: there the notice comes in, and the message goes out again.
+    // The sender must also receive, so that it gets the notice and retransmits.
     let serve = tokio::spawn(async move { sender.recv().await.map(|(from, _)| from) });
     assert_eq!(receiver.recv().await.unwrap(), (there.addr, ChitchatMessage::BadCluster));
     let rejected = here.transport.seal.rejections();
     assert_eq!((rejected.of(Rejected::Length), rejected.of(Rejected::Magic), rejected.of(Rejected::Cluster)), (1, 1, 1));
-    // A member that says something senseless is not understood, and the next message is.
+    // An invalid message from a member does not affect the next one.
     let senseless = there.transport.seal.seal(here.addr, b"no gossip").unwrap();
     receiver.send(there.addr, ChitchatMessage::BadCluster).await.unwrap();
     assert_eq!(serve.await.unwrap().unwrap(), here.addr);
@@ -92,7 +92,7 @@ fn message(message: &ChitchatMessage) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn an_address_that_cannot_be_reached_is_no_error() {
+async fn unreachable_address_is_not_an_error() {
     let [here, ..] = nodes(["blue"; 3]);
     let far: SocketAddr = "192.0.2.1:7400".parse().unwrap();
     let ring = KeyRing { primary: Some(KeyId(1)), keys: [(KeyId(1), Secret::new([7; 32]))].into(), ..KeyRing::default() };
@@ -101,25 +101,25 @@ async fn an_address_that_cannot_be_reached_is_no_error() {
     // A loopback socket cannot send to another network.
     socket.send(far, ChitchatMessage::BadCluster).await.unwrap();
     assert_eq!(here.transport.losses().unsent.load(Ordering::Relaxed), 1);
-    // And nobody is sent anything who is no member.
+    // Nothing is sent to non-members.
     socket.send("127.0.0.1:9".parse().unwrap(), ChitchatMessage::BadCluster).await.unwrap();
     assert_eq!(here.transport.seal.unsent(), 1);
 }
 
-/// A question about so many starts of nodes that nobody knows: some 40 bytes each.
+/// A SYN with `mentions` unknown incarnations, about 40 bytes each.
 fn long(mentions: u64) -> ChitchatMessage {
     let ids: Vec<ChitchatId> = (0..mentions).map(|start| ChitchatId::new("x", start, ([127, 0, 0, 1], 1).into())).collect();
     let digest = digest(&ids.iter().map(|id| (id, 5, 0, 3)).collect::<Vec<_>>());
     Message::read(&syn("blue", &digest)).unwrap().write().unwrap()
 }
 
-/// What is left of them once it is weighed.
+/// Validation strips the digest, so only the message type can be checked.
 fn is_question(message: &ChitchatMessage) -> bool {
     matches!(message, ChitchatMessage::Syn { .. })
 }
 
 #[tokio::test]
-async fn a_longer_message_comes_in_parts_and_what_is_longer_still_by_the_mailbox() {
+async fn long_messages_use_parts_then_bulk_queue() {
     let [here, there, other] = nodes(["blue"; 3]);
     for node in [&here, &there] {
         node.transport.validation().update(&speakers([&here, &there, &other]));
@@ -129,7 +129,7 @@ async fn a_longer_message_comes_in_parts_and_what_is_longer_still_by_the_mailbox
     let mut receiver = here.transport.clone().with_mailbox(1, mailbox).open(here.addr).await.unwrap();
     let (mailbox, mut out) = Mailbox::new(&ParcelInbox::default());
     let mut sender = there.transport.clone().with_mailbox(1, mailbox).open(there.addr).await.unwrap();
-    // They come to know each other's sessions.
+    // Exchange sessions.
     sender.send(here.addr, ChitchatMessage::BadCluster).await.unwrap();
     let serve = tokio::spawn(async move { (sender.recv().await.unwrap(), sender) });
     assert_eq!(receiver.recv().await.unwrap().1, ChitchatMessage::BadCluster);
@@ -144,7 +144,7 @@ async fn a_longer_message_comes_in_parts_and_what_is_longer_still_by_the_mailbox
     let parcel = out.recv().await.unwrap();
     assert_eq!((parcel.member, parcel.session), (here.id, 1));
     assert!(parcel.body.len() > parts::MAX_MESSAGE_BYTES);
-    // What comes by the mailbox is weighed like a datagram: no stranger's, no earlier start's, nothing senseless.
+    // Bulk messages are validated like datagrams: non-members, old sessions and junk are dropped.
     let sent = |member, session, body: &[u8]| slot.take(Parcel { member, session, body: body.to_vec() }).unwrap();
     sent(NodeId(9), 1, &parcel.body);
     sent(there.id, 0, &parcel.body);
@@ -161,8 +161,8 @@ async fn a_longer_message_comes_in_parts_and_what_is_longer_still_by_the_mailbox
 
 proptest! {
     #[test]
-    fn no_body_makes_the_decoder_panic(kind in 0_u8..4, rest in prop::collection::vec(any::<u8>(), 0..300)) {
-        // chitchat's magic number and version, so that what comes after them is reached.
+    fn decoder_never_panics(kind in 0_u8..4, rest in prop::collection::vec(any::<u8>(), 0..300)) {
+        // Start with chitchat's magic number and version, to reach the rest of the decoder.
         let body = [&[0x53, 0xb0, 0, kind], &rest[..]].concat();
         let by = Voice { node: NodeId(2), session: 1, now: BootClock.now() };
         let _ = validation(1, ([127, 0, 0, 1], 1).into(), "blue").hear(by, &body);

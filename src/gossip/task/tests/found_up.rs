@@ -1,4 +1,4 @@
-//! Servers that are up, as bits.
+//! Test of gossiping the bitmap of healthy servers.
 
 use super::*;
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
 };
 
 #[tokio::test]
-async fn who_has_the_rules_later_reads_then_what_others_find_up() {
+async fn bitmap_is_decoded_once_the_index_is_known() {
     let (one, two) = (free_addr(), free_addr());
     let members = speakers(&[("a", one), ("b", two)]);
     let mut a = Node::start(settings("a", "blue", one, 1, INTERVAL), &[], members.clone());

@@ -1,4 +1,4 @@
-//! Two nodes, and a member that tells one of them what is not true of the other.
+//! Tests in which a member sends one node false claims about another.
 
 use super::*;
 use crate::{
@@ -29,7 +29,7 @@ impl Scene {
         seal.update(&members.keyring, &members.members);
         let socket = tokio::net::UdpSocket::bind(liar_at).await.unwrap();
         let scene = Self { a, b, to: one, of: ChitchatId::new("b", 1, two), seal, socket };
-        // So that a knows which start of it speaks.
+        // Establish the attacker's session with `a`.
         scene.lie(&syn("blue", &digest(&[]))).await;
         scene
     }
@@ -44,19 +44,19 @@ impl Scene {
         }
     }
 
-    /// What b says comes to a, whole, and it lives on.
+    /// Asserts that b's next state reaches `a` and that b stays live.
     async fn hears(&mut self, next: u64) {
         self.b.say(|word| word.revision = next);
-        self.a.sees("b's next word", |view| live("a b")(view) && revision(view, "b") == Some(next)).await;
-        // For a few more rounds than it takes to count a node as dead.
+        self.a.sees("b's next state", |view| live("a b")(view) && revision(view, "b") == Some(next)).await;
+        // Wait longer than the failure detector needs.
         let silent = timeout(INTERVAL * 20, self.a.view.wait_for(|view| !live("a b")(view))).await.is_ok();
-        assert!(!silent, "b is silent after it was heard");
+        assert!(!silent, "b became unreachable again");
         assert!(!self.a.task.is_finished() && !self.b.task.is_finished());
     }
 }
 
 #[tokio::test]
-async fn a_heartbeat_beyond_a_nodes_own_does_not_silence_it() {
+async fn forged_heartbeat_does_not_mark_node_dead() {
     let mut scene = Scene::new().await;
     for lead in [1000, 60_000, u64::MAX] {
         scene.lie(&syn("blue", &digest(&[(&scene.of, lead, 0, 0)]))).await;
@@ -65,7 +65,7 @@ async fn a_heartbeat_beyond_a_nodes_own_does_not_silence_it() {
 }
 
 #[tokio::test]
-async fn changes_beyond_a_nodes_own_are_answered_with_its_word() {
+async fn forged_higher_versions_are_overridden() {
     let mut scene = Scene::new().await;
     let of = scene.of.clone();
     for (round, version) in (2..).zip([50_u64, 60_000, 100_000]) {
@@ -74,13 +74,13 @@ async fn changes_beyond_a_nodes_own_are_answered_with_its_word() {
     }
 }
 
-/// It has as many changes by then as its node, so that nobody is told of what differs.
+/// The forged state has as many versions as the real one, so the digests do not differ.
 #[tokio::test]
-async fn changes_in_the_place_of_a_nodes_own_are_found_out() {
+async fn forged_equal_versions_are_detected() {
     let mut scene = Scene::new().await;
     let of = scene.of.clone();
     let forged = (4..60).map(|version| set(&format!("junk{version}"), "1", version));
-    // Many datagrams, of which some come before b's own change does.
+    // Many datagrams, so that some arrive before b's own change.
     for round in 2..8 {
         scene.b.say(|word| word.revision = round);
         let body = ack(&std::iter::once(node(&of, 0, 0)).chain(forged.clone().take(2 * round as usize)).collect::<Vec<_>>());

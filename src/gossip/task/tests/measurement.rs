@@ -1,8 +1,8 @@
-//! How long news take.
+//! Measures how fast a change spreads.
 
 use super::*;
 
-/// Not a check but a measurement: `cargo test --release --lib gossip::task -- --ignored --nocapture`.
+/// Run with `cargo test --release --lib gossip::task -- --ignored --nocapture`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "measures"]
 async fn how_long_a_change_travels() {

@@ -1,11 +1,11 @@
-//! Long words: parcels over the members' TLS connections, as far as gossip knows them, and messages of several datagrams.
+//! An in-memory bulk transport, and a test of large node states.
 
 use super::*;
 use crate::link::parcel::{Parcel, ParcelInbox};
 
 static SLOTS: Mutex<BTreeMap<SocketAddr, ParcelInbox>> = Mutex::new(BTreeMap::new());
 
-/// The mailbox of the node that listens there, in a cluster of these.
+/// Creates a node's bulk queues and forwards their messages to the other test nodes.
 pub fn mailbox(GossipSettings { id, listen, .. }: &GossipSettings, speakers: &PeerKeys) -> Mailbox {
     let slot = ParcelInbox::default();
     let (mailbox, mut sent) = Mailbox::new(&slot);
@@ -20,9 +20,9 @@ pub fn mailbox(GossipSettings { id, listen, .. }: &GossipSettings, speakers: &Pe
     mailbox
 }
 
-/// Until the last of its datagrams has come, the word before stands.
+/// The previous state stays in effect until the last datagram has arrived.
 #[tokio::test]
-async fn a_word_of_several_datagrams_arrives_whole() {
+async fn large_state_arrives_atomically() {
     use rand::{Rng, SeedableRng, rngs::StdRng};
     const TARGETS: usize = 1000;
     let addrs = [free_addr(), free_addr()];
@@ -35,7 +35,7 @@ async fn a_word_of_several_datagrams_arrives_whole() {
     for round in [2, 3] {
         a.say(|word| {
             for server in 0..TARGETS {
-                // As hard to compress as text can be.
+                // Random text, to defeat compression.
                 let reason: String = (0..100).map(|_| char::from(random.random_range(b' '..=b'~'))).collect();
                 word.observations
                     .insert(target(&format!("r{server}")), Observation { reason: reason.into(), ..seen(Finding::Down, round) });

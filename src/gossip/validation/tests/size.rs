@@ -1,4 +1,5 @@
-//! The largest cluster there may be, each member just started again, and a chitchat that has heard of all of it.
+//! Checks that chitchat's messages fit in the largest cluster, just after every member has
+//! restarted.
 
 use super::super::*;
 use crate::{
@@ -12,13 +13,13 @@ use chitchat::{
 use std::sync::Mutex;
 use tokio::sync::mpsc;
 
-/// chitchat's `MAX_UDP_DATAGRAM_PAYLOAD_SIZE`, with the three bytes before a message's kind, which it does not count.
+/// chitchat's `MAX_UDP_DATAGRAM_PAYLOAD_SIZE`, plus the three prefix bytes that it does not count.
 const LONGEST: usize = 65_507 + 3;
 
 type Heard = (SocketAddr, ChitchatMessage);
 type Ends = (mpsc::Receiver<Heard>, mpsc::Sender<Vec<u8>>);
 
-/// A transport whose other end is the test.
+/// A transport connected to the test by channels.
 struct Wire(Mutex<Option<Ends>>);
 
 struct End(mpsc::Receiver<Heard>, mpsc::Sender<Vec<u8>>);
@@ -40,11 +41,11 @@ impl Socket for End {
     }
 
     async fn recv(&mut self) -> anyhow::Result<Heard> {
-        self.0.recv().await.ok_or_else(|| anyhow::anyhow!("nobody speaks any more"))
+        self.0.recv().await.ok_or_else(|| anyhow::anyhow!("the test has ended"))
     }
 }
 
-/// With an IPv6 address and a name that is as long as names may be.
+/// An ID with an IPv6 address and a name of maximum length.
 fn id(number: usize, start: u64) -> ChitchatId {
     let addr = SocketAddr::from((std::net::Ipv6Addr::from(0xfd00 << 112 | number as u128), 7400));
     ChitchatId::new(format!("n{number:0>62}"), start, addr)
@@ -65,7 +66,7 @@ fn config(me: &ChitchatId) -> ChitchatConfig {
 }
 
 #[tokio::test]
-async fn the_largest_clusters_digest_leaves_room_in_every_message_and_more_than_that_is_not_heard_of() {
+async fn largest_digest_fits_and_cannot_grow() {
     let now = BootInstant::from_boot(Duration::from_secs(9));
     let voice = |number: usize, session| Voice { node: NodeId(number as u64), session, now };
     let me = id(0, 1);
@@ -82,7 +83,7 @@ async fn the_largest_clusters_digest_leaves_room_in_every_message_and_more_than_
     let word = (0..40).map(|key| (format!("obs/web/r{key}"), "x".repeat(1500))).collect();
     let victim = spawn_chitchat(config(&me), word, &Wire(Mutex::new(Some((heard, said))))).await.unwrap();
 
-    // One of them speaks of all, then each of its own next start.
+    // One member mentions all others, then each announces its next incarnation.
     let first: Vec<ChitchatId> = (1..MAX_MEMBERS).map(|number| id(number, 1)).collect();
     let asked = syn("0123456789abcdef", &digest(&first.iter().map(|id| (id, 5, 0, 0)).collect::<Vec<_>>()));
     let mut bodies = vec![(voice(1, 1), asked)];
@@ -95,7 +96,7 @@ async fn the_largest_clusters_digest_leaves_room_in_every_message_and_more_than_
         let heard = validation.hear(by, &body).unwrap();
         assert!(heard.doubts.is_empty(), "{:?} of {by:?}", heard.doubts);
         ear.send((id(1, 1).gossip_advertise_addr, heard.message)).await.unwrap();
-        // Its own first round falls between two of these, and is no answer.
+        // Skip the SYN of chitchat's own first round.
         while let Some(bytes) = mouth.recv().await {
             longest_of(&bytes);
             let answers = Message::read(&bytes).unwrap().cluster_id.is_none();
@@ -107,7 +108,7 @@ async fn the_largest_clusters_digest_leaves_room_in_every_message_and_more_than_
     }
     let known = Message::read(&last).unwrap().digest.len();
     assert_eq!(known, (MAX_MEMBERS - 1) * 2 + 1);
-    // It can still ask, be answered and answer: with everything it has, and with nothing.
+    // SYN, SYN-ACK and ACK still fit, with a full delta and with none.
     victim.gossip(id(1, 1).gossip_advertise_addr).unwrap();
     longest_of(&mouth.recv().await.unwrap());
     for said_of_me in [0, 40] {
@@ -120,7 +121,8 @@ async fn the_largest_clusters_digest_leaves_room_in_every_message_and_more_than_
     let heard = validation.hear(voice(1, 2), &changes).unwrap();
     ear.send((id(1, 1).gossip_advertise_addr, heard.message)).await.unwrap();
 
-    // There is no room for third starts, nor for new members in the place of those that have just gone; later there is.
+    // Neither third incarnations nor replacements for departed members fit until the old ones
+    // expire.
     let third = |validation: &mut Validation, number, start, now| {
         let body = syn("0123456789abcdef", &digest(&[(&id(number, start), 5, 0, 0)]));
         validation.hear(Voice { now, ..voice(number, start) }, &body).unwrap().doubts

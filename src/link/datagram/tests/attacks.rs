@@ -1,13 +1,13 @@
-//! Members and strangers who want to be taken for another in a pair, to have recorded datagrams taken, or to have a pair sign or forget for nothing.
+//! Tests of impersonation, replay and downgrade attempts by members and non-members.
 
 use super::*;
 
-/// The ring's only key, as every member has it.
+/// The ring's only key, known to every member.
 fn key() -> Secret {
     Secret::new([1; 32])
 }
 
-/// The datagram with another header.
+/// Rewrites a datagram's header.
 fn with_header(datagram: &[u8], change: impl Fn(&mut Header)) -> Vec<u8> {
     let mut fields = Fields::read(Kind::Lease, cluster_tag("blue"), datagram).unwrap();
     change(&mut fields.header);
@@ -22,7 +22,7 @@ fn end(seal: &Seal) -> End {
     End { node: inner.me, session: inner.session, public: inner.session_key.public() }
 }
 
-/// Both directions still take what is said, paired and at once.
+/// Asserts that paired datagrams still pass in both directions.
 fn undisturbed(a: &Seal, b: &Seal) {
     for (from, to, at, source) in [(a, b, addr(2), addr(1)), (b, a, addr(1), addr(2))] {
         let next = from.seal(at, b"next").unwrap();
@@ -32,10 +32,10 @@ fn undisturbed(a: &Seal, b: &Seal) {
 }
 
 #[test]
-fn a_member_that_knows_the_ring_cannot_make_a_datagram_of_another_pair() {
+fn member_cannot_forge_another_pairs_datagram() {
     let (a, b) = paired();
     let c = node(3, 30);
-    // It knows all public keys, and whatever secret it can compute with its own.
+    // The attacker knows all public keys and every secret it can compute from its own key.
     let ends = [end(&a), end(&b)];
     let publics = [&a, &b, &c].map(|other| end(other).public);
     let secrets = publics.map(|public| c.inner().session_key.agree(public).unwrap());
@@ -54,7 +54,7 @@ fn a_member_that_knows_the_ring_cannot_make_a_datagram_of_another_pair() {
             }
         }
     }
-    // Nor read what the two say.
+    // It cannot decrypt the pair's traffic either.
     let overheard = a.seal(addr(2), b"ask").unwrap();
     let header = Fields::read(Kind::Lease, cluster_tag("blue"), &overheard).unwrap().header;
     let ring_cipher = Cipher::for_all(&key(), "blue", Kind::Lease, NodeId(1), 10);
@@ -67,11 +67,11 @@ fn a_member_that_knows_the_ring_cannot_make_a_datagram_of_another_pair() {
 }
 
 #[test]
-fn what_comes_back_to_its_sender_is_not_taken() {
+fn reflected_datagram_is_rejected() {
     let (a, b) = paired();
     let sent = a.seal(addr(2), b"ask").unwrap();
     assert_eq!(deliver(&a, addr(2), &sent), Err(Rejected::Sender(NodeId(1))));
-    // As if it were the answer, with the sequence that is due.
+    // Rewrite the header to look like the reply.
     let back = with_header(&sent, |header| (header.sender, header.session, header.to_session) = (NodeId(2), 20, 10));
     assert_eq!(deliver(&a, addr(2), &back), Err(Rejected::Forged(NodeId(2))));
     assert_eq!(deliver(&b, addr(1), &sent), Ok(Got::Body(b"ask".to_vec())));
@@ -79,10 +79,10 @@ fn what_comes_back_to_its_sender_is_not_taken() {
 }
 
 #[test]
-fn nothing_of_an_earlier_pair_of_sessions_is_taken_or_tried_again() {
+fn old_session_datagrams_are_rejected() {
     let (a, b) = paired();
     let mut recorded = vec![a.seal(addr(2), b"old").unwrap(), b.seal(addr(1), b"old").unwrap()];
-    // Each is started anew in its turn, and they come to speak again.
+    // Restart each node in turn and re-establish the pair.
     let b = node(2, 21);
     let notice = answer(deliver(&b, addr(1), &a.seal(addr(2), b"new").unwrap()));
     answer(deliver(&a, addr(2), &notice)).clone_into(&mut recorded[0]);
@@ -101,8 +101,8 @@ fn nothing_of_an_earlier_pair_of_sessions_is_taken_or_tried_again() {
     for old in &recorded {
         for (to, source) in [(&a, addr(2)), (&b, addr(1))] {
             let refused = deliver(to, source, old).unwrap_err();
-            assert!(!matches!(refused, Rejected::Forged(_) | Rejected::Signature(_)), "a cipher was spent: {refused}");
-            // In the present sessions' names it is tried once, in vain.
+            assert!(!matches!(refused, Rejected::Forged(_) | Rejected::Signature(_)), "decryption was attempted: {refused}");
+            // With the current session numbers, decryption is attempted and fails.
             let renamed = with_header(old, |header| {
                 let from_a = header.sender == NodeId(1);
                 (header.session, header.to_session) = if from_a { (11, 21) } else { (21, 11) };
@@ -116,7 +116,7 @@ fn nothing_of_an_earlier_pair_of_sessions_is_taken_or_tried_again() {
 }
 
 #[test]
-fn neither_form_can_be_made_the_other() {
+fn forms_are_not_interchangeable() {
     let (a, b) = paired();
     let as_form = |datagram: &[u8], form: Form, length: u16| {
         let fields = Fields::read(Kind::Lease, cluster_tag("blue"), datagram).unwrap();
@@ -134,16 +134,16 @@ fn neither_form_can_be_made_the_other() {
     for datagram in [long, signed] {
         assert_eq!(deliver(&b, addr(1), &datagram), Ok(Got::Body(vec![7; 200])));
     }
-    // No such form.
+    // An undefined form.
     let mut both = empty.clone();
     both[5] |= 0xc0;
     assert_eq!(deliver(&b, addr(1), &both), Err(Rejected::Kind(0xc2)));
     undisturbed(&a, &b);
 }
 
-/// Whoever drops what one of them is sent makes it sign, and no more.
+/// Dropping a node's incoming traffic only forces it to keep signing.
 #[test]
-fn a_node_that_hears_nothing_goes_on_in_signed_form() {
+fn node_without_replies_keeps_signing() {
     let (a, b) = (node(1, 10), node(2, 20));
     answer(deliver(&b, addr(1), &a.seal(addr(2), b"hello").unwrap()));
     for word in 0..3 {
@@ -157,7 +157,7 @@ fn a_node_that_hears_nothing_goes_on_in_signed_form() {
 }
 
 #[test]
-fn a_key_with_which_everybody_has_the_same_secret_is_refused_with_its_session() {
+fn low_order_session_key_is_rejected() {
     let (a, b) = (node(1, 10), node(2, 20));
     let liar = node(1, 11);
     let sign = |public: [u8; 32]| {
@@ -187,9 +187,9 @@ fn a_key_with_which_everybody_has_the_same_secret_is_refused_with_its_session() 
     assert_eq!(deliver(&b, addr(1), &sign(end(&liar).public)), Ok(Got::Body(b"hi".to_vec())));
 }
 
-/// A member that names another's key as its own gets datagrams that it cannot open, and that the other does not take either.
+/// A member that presents another's session key receives datagrams that the key's owner rejects.
 #[test]
-fn a_borrowed_session_key_is_worth_nothing() {
+fn borrowed_session_key_is_useless() {
     let (a, b) = paired();
     let borrower = node(3, 20);
     let of_b = SessionKey::from_bytes(&{
@@ -209,7 +209,7 @@ fn a_borrowed_session_key_is_worth_nothing() {
 }
 
 #[test]
-fn headers_that_anybody_can_write_cost_a_bounded_number_of_notices_and_no_session() {
+fn forged_headers_cause_bounded_notices() {
     let (a, b) = paired();
     let good = a.seal(addr(2), b"ask").unwrap();
     let mut notices = Vec::new();
@@ -225,9 +225,9 @@ fn headers_that_anybody_can_write_cost_a_bounded_number_of_notices_and_no_sessio
             }
         }
     }
-    // Of ten, one was sent when the two met.
+    // One of the ten was used for pairing.
     assert_eq!(notices.len(), 9);
-    // They go to node 1, and tell it what it knows.
+    // The notices go to node 1, which learns nothing new from them.
     for notice in notices {
         assert_eq!(deliver(&a, addr(2), &notice), Ok(Got::Nothing));
     }
@@ -236,7 +236,7 @@ fn headers_that_anybody_can_write_cost_a_bounded_number_of_notices_and_no_sessio
 }
 
 #[test]
-fn no_session_has_number_0() {
+fn session_zero_is_rejected() {
     let (a, b) = (node(1, 10), node(2, 20));
     a.inner().session = 0;
     for form in [Form::Signed, Form::Notice] {
@@ -246,7 +246,7 @@ fn no_session_has_number_0() {
 }
 
 #[test]
-fn a_node_that_has_forgotten_the_other_hears_its_next_word_once() {
+fn forgotten_peer_is_paired_again() {
     let (a, b) = paired();
     undisturbed(&a, &b);
     b.update(&ring(&[1], 1), &members(&[2, 3]));
@@ -261,11 +261,11 @@ fn a_node_that_has_forgotten_the_other_hears_its_next_word_once() {
     undisturbed(&a, &b);
 }
 
-/// A notice that comes after its sender has learned better has nothing said again: it has been taken.
+/// A notice that arrives after pairing causes no retransmission.
 #[test]
-fn a_notice_that_is_late_repeats_nothing() {
+fn late_notice_causes_no_retransmission() {
     let (a, b) = (node(1, 10), node(2, 20));
-    // It has heard of node 2 before, which then forgot it.
+    // Both messages trigger a notice; the second notice is delayed.
     let first = answer(deliver(&b, addr(1), &a.seal(addr(2), b"one").unwrap()));
     let second = answer(deliver(&b, addr(1), &a.seal(addr(2), b"two").unwrap()));
     let again = answer(deliver(&a, addr(2), &first));
@@ -279,7 +279,7 @@ fn a_notice_that_is_late_repeats_nothing() {
 }
 
 #[test]
-fn two_that_start_at_once_both_hear_each_others_first_word() {
+fn simultaneous_first_messages_both_arrive() {
     let (a, b) = (node(1, 10), node(2, 20));
     let (from_a, from_b) = (a.seal(addr(2), b"from a").unwrap(), b.seal(addr(1), b"from b").unwrap());
     let (to_a, to_b) = (answer(deliver(&b, addr(1), &from_a)), answer(deliver(&a, addr(2), &from_b)));

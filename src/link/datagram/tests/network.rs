@@ -1,4 +1,4 @@
-//! Two nodes that restart, and a network between them that loses, delays, repeats and reorders.
+//! Property test of two restarting nodes on a network that drops, delays, duplicates and reorders.
 
 use super::{Got, NOW, addr, deliver_at, form, node};
 use crate::{
@@ -8,16 +8,13 @@ use crate::{
 use proptest::prelude::*;
 use std::time::Duration;
 
-/// What happens to two nodes and the pipe between them.
 #[derive(Clone, Debug)]
 enum Happens {
-    /// Node 1 or 2 says something.
+    /// Node 1 or 2 sends a message.
     Says(usize),
-    /// A datagram arrives; it may arrive again.
+    /// A datagram is delivered, and may be delivered again.
     Arrives(prop::sample::Index),
-    /// A datagram is lost.
     IsLost(prop::sample::Index),
-    /// Node 1 or 2 is started anew.
     Restarts(usize),
 }
 
@@ -30,14 +27,14 @@ fn happening() -> impl Strategy<Value = Happens> {
     ]
 }
 
-/// Two nodes, every datagram that was ever on its way, and what each start has taken.
+/// Two nodes, the datagrams in flight, and the messages accepted by each session.
 struct World {
     nodes: [Seal; 2],
     starts: [u64; 2],
     pipe: Vec<(usize, Vec<u8>)>,
     said: u32,
     now: BootInstant,
-    /// Receiver, its start, body.
+    /// Receiver, session and body.
     taken: Vec<(usize, u64, Vec<u8>)>,
 }
 
@@ -54,7 +51,7 @@ impl World {
         body
     }
 
-    /// What comes of a datagram; an answer goes into the pipe.
+    /// Delivers a datagram and queues any reply.
     fn arrive(&mut self, to: usize, datagram: &[u8]) {
         match deliver_at(self.now, &self.nodes[to], addr(2 - to as u64), datagram) {
             Ok(Got::Body(body)) => self.taken.push((to, self.starts[to], body)),
@@ -89,18 +86,18 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
     #[test]
-    fn whatever_was_lost_repeated_or_restarted_two_live_nodes_hear_each_other_at_the_next_word(
+    fn nodes_recover_from_any_loss_or_restart(
         history in prop::collection::vec(happening(), 0..80), first in 0..2_usize
     ) {
         let mut world = World::new();
         for what in history {
             world.happens(what);
         }
-        // No start takes a word twice.
+        // No session accepts a message twice.
         for (i, one) in world.taken.iter().enumerate() {
             prop_assert!(!world.taken[..i].contains(one), "{:?} twice", one);
         }
-        // Nothing that was recorded before a start has any effect on it.
+        // Datagrams recorded before a restart have no effect after it.
         let recorded = std::mem::take(&mut world.pipe);
         for who in [0, 1] {
             world.happens(Happens::Restarts(who));
@@ -111,21 +108,22 @@ proptest! {
         }
         prop_assert_eq!(&world.taken, &vec![]);
         world.pipe.clear();
-        // What was recorded may have used up the notices of a moment.
+        // The replays may have exhausted the notice rate limit.
         world.now = world.now + Duration::from_millis(100);
-        // From now on the network is good: each says one thing, and both are heard, in a bounded number of datagrams.
+        // On a healthy network, one message from each node arrives within a bounded number of
+        // datagrams.
         for who in [first, 1 - first] {
             let body = world.say(who);
             let mut datagrams = 0;
             while let Some((to, datagram)) = world.pipe.pop() {
                 datagrams += 1;
-                prop_assert!(datagrams <= 3, "they go on talking");
+                prop_assert!(datagrams <= 3, "too many datagrams");
                 world.arrive(to, &datagram);
             }
             let expected = (1 - who, world.starts[1 - who], body);
             prop_assert_eq!(world.taken.iter().filter(|taken| **taken == expected).count(), 1);
         }
-        // Then they are a pair, in both directions.
+        // Both directions are now paired.
         for who in [first, 1 - first] {
             let body = world.say(who);
             let (to, datagram) = world.pipe.pop().unwrap();

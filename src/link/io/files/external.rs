@@ -1,41 +1,43 @@
-//! Certificates and keys of an external CA (`[tls]` in agent.toml): read, checked, never written.
+//! Loads and validates certificates and keys of an external CA (`[tls]` in agent.toml).
 
 use super::{FileError, pem, store};
 use crate::link::tls;
 use std::{fs::File, path::Path};
 use zeroize::Zeroizing;
 
-/// The permissions of a private key that cause a warning when other users have them: reading and writing.
+/// Group and world read or write permission on a private key triggers a warning.
 const EXPOSED: u32 = 0o066;
 
-/// Certificates (DER), leaf first, and the private key for the first of them.
+/// A certificate chain (DER, leaf first) and the leaf's private key.
 pub type ChainAndKey = (Vec<Vec<u8>>, Zeroizing<Vec<u8>>);
 
-/// A certificate chain and a key in the PEM files of an external CA (`[tls]` in agent.toml). The chain: the node's certificate
-/// first, then the CAs between it and the trusted one. The key: PKCS#8, PKCS#1 or SEC1; Ed25519, ECDSA P-256 or P-384, or RSA. They are checked to
-/// be of the form that `link::certificate` tells, and to belong together.
+/// Loads a certificate chain and its key from PEM files, and checks the subject format and that
+/// they match.
+///
+/// The chain is the node certificate followed by any intermediate CAs. The key may be PKCS#8,
+/// PKCS#1 or SEC1, and Ed25519, ECDSA P-256 or P-384, or RSA.
 ///
 /// # Errors
-/// [`FileError::Io`] and [`FileError::Unsuitable`], naming the file and what to do.
+/// [`FileError`], naming the file and the next step.
 pub fn external(certificate: &Path, key: &Path) -> Result<ChainAndKey, FileError> {
     let chain = certificates(
         certificate,
-        "put the node's certificate into it in PEM form, and after it the cas between it and the trusted one",
+        "it must contain the node's PEM certificate, followed by any intermediate CAs",
     )?;
     let key_der = private_key(key)?;
     if let Err(error) = tls::certified(&chain, &key_der) {
-        let hint = format!("the key is taken from {}; the form of certificates stands in docs/security.md", key.display());
+        let hint = format!("the key was read from {}; see docs/security.md for the certificate format", key.display());
         return Err(FileError::Unsuitable { path: certificate.to_owned(), why: error.to_string(), hint });
     }
     Ok((chain, key_der))
 }
 
-/// The CAs in a PEM file.
+/// Loads the CAs in a PEM file.
 ///
 /// # Errors
-/// As [`external`]; also a file without a CA.
+/// As [`external`], and if the file contains no CA.
 pub fn external_authorities(file: &Path) -> Result<Vec<Vec<u8>>, FileError> {
-    const HINT: &str = "put into it, in PEM form, the ca certificates whose nodes are to be believed";
+    const HINT: &str = "it must contain the PEM certificates of the CAs to trust";
     let authorities = certificates(file, HINT)?;
     match tls::roots(&authorities) {
         Ok(_) => Ok(authorities),
@@ -52,7 +54,7 @@ fn certificates(path: &Path, hint: &str) -> Result<Vec<Vec<u8>>, FileError> {
             "it is in DER form: convert it with `openssl x509 -inform DER -in {} -out CERTIFICATE.pem`",
             path.display()
         ))),
-        Some(_) => Err(unsuitable("there is no certificate in it")),
+        Some(_) => Err(unsuitable("no certificate found")),
         None => Err(unsuitable("its PEM sections are damaged")),
     }
 }
@@ -60,16 +62,16 @@ fn certificates(path: &Path, hint: &str) -> Result<Vec<Vec<u8>>, FileError> {
 fn private_key(path: &Path) -> Result<Zeroizing<Vec<u8>>, FileError> {
     let (mode, text) = read(path)?;
     if mode & EXPOSED != 0 {
-        tracing::warn!(file = %path.display(), mode = %format_args!("{mode:04o}"), "private key can be read by others");
+        tracing::warn!(file = %path.display(), mode = %format_args!("{mode:04o}"), "private key is readable by other users");
     }
     let unsuitable = |why: &str, hint: String| FileError::Unsuitable { path: path.to_owned(), why: why.to_owned(), hint };
-    let convert = || format!("convert it with `openssl pkey -in {} -out KEY.pem` and name that file", path.display());
+    let convert = || format!("convert it with `openssl pkey -in {} -out KEY.pem` and configure that file", path.display());
     match pem::private_key(&text) {
         pem::ParsedKey::Key(der) => Ok(der),
         pem::ParsedKey::Encrypted => {
-            Err(unsuitable("its private key is encrypted, and nobody is there to give a passphrase", convert()))
+            Err(unsuitable("its private key is encrypted, and passphrases are not supported", convert()))
         }
-        pem::ParsedKey::Nothing => Err(unsuitable("there is no private key in PEM form in it", convert())),
+        pem::ParsedKey::Nothing => Err(unsuitable("no PEM private key found", convert())),
     }
 }
 

@@ -1,4 +1,4 @@
-//! PEM (RFC 7468): as strict as we write it for our own keys, as people write it for the rest.
+//! PEM (RFC 7468). Parsing is strict for the agent's own keys and lenient for other files.
 
 use data_encoding::BASE64;
 use rustls::pki_types::{
@@ -11,9 +11,9 @@ pub(crate) const PRIVATE_KEY: &str = "PRIVATE KEY";
 pub(crate) const CERTIFICATE: &str = "CERTIFICATE";
 const LINE: usize = 64;
 
-/// The sections one after the other. In a buffer that is wiped, for it may be keys.
+/// Encodes consecutive sections into a buffer that is zeroed on drop, since they may be keys.
 pub(crate) fn encode<T: AsRef<[u8]>>(label: &str, sections: &[T]) -> Zeroizing<Vec<u8>> {
-    // All at once: a buffer that grows leaves copies behind.
+    // Allocate once, because reallocation would leave copies of the key in memory.
     let bytes = |der: &T| BASE64.encode_len(der.as_ref().len());
     let room =
         sections.iter().map(|der| bytes(der) + bytes(der) / LINE + 2 * (label.len() + "-----BEGIN -----\n".len()) + 1).sum();
@@ -31,7 +31,7 @@ pub(crate) fn encode<T: AsRef<[u8]>>(label: &str, sections: &[T]) -> Zeroizing<V
     text
 }
 
-/// The one private key of a file that [`encode`] wrote.
+/// Decodes a file with a single private key, as written by [`encode`].
 pub(crate) fn decode_secret(text: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     let body = text.trim_ascii().strip_prefix(b"-----BEGIN PRIVATE KEY-----")?.strip_suffix(b"-----END PRIVATE KEY-----")?;
     let mut letters = Zeroizing::new(Vec::with_capacity(body.len()));
@@ -42,22 +42,21 @@ pub(crate) fn decode_secret(text: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
     Some(der)
 }
 
-/// All certificates of a text; `None` if it is damaged. Other sections and what stands between them do not count.
+/// Returns all certificates, or `None` if the text is malformed. Other content is ignored.
 pub(crate) fn certificates(text: &[u8]) -> Option<Vec<Vec<u8>>> {
     CertificateDer::pem_slice_iter(text).map(|der| der.ok().map(|der| der.to_vec())).collect()
 }
 
-/// A private key as others make them.
+/// The result of looking for an externally generated private key.
 pub(crate) enum ParsedKey {
     /// PKCS#8, PKCS#1 or SEC1.
     Key(Zeroizing<Vec<u8>>),
-    /// It is encrypted.
     Encrypted,
-    /// No such section, or a damaged one.
+    /// The key is missing or malformed.
     Nothing,
 }
 
-/// Takes a private key of whatever form out of a text.
+/// Accepts a private key section of any format.
 struct AnyKey(Zeroizing<Vec<u8>>);
 
 impl PemObject for AnyKey {
@@ -67,7 +66,7 @@ impl PemObject for AnyKey {
     }
 }
 
-/// The first private key of a text.
+/// Returns the first private key in `text`.
 pub(crate) fn private_key(text: &[u8]) -> ParsedKey {
     let encrypted = [&b"-----BEGIN ENCRYPTED PRIVATE KEY-----"[..], b"Proc-Type: 4,ENCRYPTED"];
     if encrypted.iter().any(|mark| text.windows(mark.len()).any(|window| window == *mark)) {

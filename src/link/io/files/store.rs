@@ -10,21 +10,21 @@ use std::{
 };
 use zeroize::Zeroizing;
 
-/// Far beyond any file of keys or certificates.
+/// Far larger than any key or certificate file.
 pub(super) const MOST_BYTES: u64 = 1 << 20;
-/// What nobody but the owner may have of a private key.
+/// Permission bits that a private key must not have.
 const OTHERS: u32 = 0o077;
 
 fn failed(doing: &'static str, path: &Path) -> impl FnOnce(io::Error) -> FileError {
     move |source| FileError::Io { path: path.to_owned(), doing, source }
 }
 
-/// The file's content; `None` when there is no such file. In a buffer that is wiped, for it may be a key.
+/// Reads a file, if it exists, into a buffer that is zeroed on drop.
 pub(super) fn read(path: &Path) -> Result<Option<Zeroizing<Vec<u8>>>, FileError> {
     open(path)?.map(|file| content(file).map_err(failed("read", path))).transpose()
 }
 
-/// As [`read`], of a file that only its owner may read.
+/// Like [`read`], but fails if other users can access the file.
 pub(super) fn read_secret(path: &Path) -> Result<Option<Zeroizing<Vec<u8>>>, FileError> {
     let Some(file) = open(path)? else { return Ok(None) };
     let mode = mode(&file).map_err(failed("read", path))?;
@@ -47,13 +47,13 @@ pub(super) fn mode(file: &File) -> io::Result<u32> {
     Ok(file.metadata()?.permissions().mode() & 0o7777)
 }
 
-/// All of a file, if it is no longer than such files are.
+/// Reads a whole file, up to the size limit.
 pub(super) fn content(file: File) -> io::Result<Zeroizing<Vec<u8>>> {
     let length = file.metadata()?.len();
     if length > MOST_BYTES {
-        return Err(io::Error::new(io::ErrorKind::FileTooLarge, format!("{length} bytes are more than {MOST_BYTES}")));
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, format!("{length} bytes exceed the limit of {MOST_BYTES}")));
     }
-    // All at once: a buffer that grows leaves copies behind.
+    // Allocate once, because reallocation would leave copies of the key in memory.
     let mut bytes = Zeroizing::new(Vec::with_capacity(usize::try_from(length).unwrap_or(0) + 1));
     file.take(MOST_BYTES).read_to_end(&mut bytes)?;
     Ok(bytes)

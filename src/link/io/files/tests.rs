@@ -1,4 +1,4 @@
-//! The data directory and files made by others.
+//! Tests of the data directory and of externally generated files.
 
 use super::*;
 use proptest::prelude::*;
@@ -11,7 +11,7 @@ use std::{
 
 const NOW: Duration = Duration::from_secs(1_800_000_000);
 
-/// A directory for one test, removed when it ends.
+/// A temporary directory, removed on drop.
 struct Dir(PathBuf);
 
 impl Dir {
@@ -45,7 +45,7 @@ impl Drop for Dir {
 }
 
 #[test]
-fn a_node_s_key_is_made_once_and_is_nobody_else_s_to_read() {
+fn node_key_is_generated_once_and_private() {
     let dir = Dir::new();
     let made = node_key(&dir.0).unwrap();
     assert_eq!(node_key(&dir.0).unwrap().public(), made.public());
@@ -59,7 +59,7 @@ fn a_node_s_key_is_made_once_and_is_nobody_else_s_to_read() {
 }
 
 #[test]
-fn a_damaged_key_is_named_and_kept() {
+fn damaged_key_is_reported_and_kept() {
     let dir = Dir::new();
     let whole = String::from_utf8(pem::encode(pem::PRIVATE_KEY, &[NodeKey::generate().pkcs8()]).to_vec()).unwrap();
     for damaged in ["", "rubbish", &whole[..whole.len() / 2], &whole.replace('M', "N")] {
@@ -72,7 +72,7 @@ fn a_damaged_key_is_named_and_kept() {
 }
 
 #[test]
-fn certificates_are_read_as_they_were_stored() {
+fn certificates_round_trip() {
     let dir = Dir::new();
     assert_eq!(certificate(&dir.0).unwrap(), None);
     assert!(trusted(&dir.0).unwrap().is_empty());
@@ -91,7 +91,7 @@ fn certificates_are_read_as_they_were_stored() {
 }
 
 #[test]
-fn a_write_that_was_cut_off_leaves_the_old_and_is_not_in_the_way() {
+fn interrupted_write_keeps_old_file() {
     let dir = Dir::new();
     save_trusted(&dir.0, &[vec![1]]).unwrap();
     let victim = dir.file("victim", "mine");
@@ -104,7 +104,7 @@ fn a_write_that_was_cut_off_leaves_the_old_and_is_not_in_the_way() {
 }
 
 #[test]
-fn ca_keys_are_found_by_their_certificate_and_wiped_when_not_kept() {
+fn ca_keys_are_loaded_and_wiped() {
     let dir = Dir::new();
     let (old, new) = (Authority::make("c1", NOW), Authority::make("c1", NOW));
     save_authority(&dir.0, &old).unwrap();
@@ -112,7 +112,7 @@ fn ca_keys_are_found_by_their_certificate_and_wiped_when_not_kept() {
     save_authority(&dir.0, &new).unwrap();
     assert_eq!(authority(&dir.0, old.certificate()).unwrap().unwrap().fingerprint(), old.fingerprint());
 
-    // A second name for the file shows what becomes of its content.
+    // A hard link shows whether the content is overwritten.
     let other_name = dir.0.join("other-name");
     fs::hard_link(dir.0.join(authority_file(&old.fingerprint())), &other_name).unwrap();
     keep_authorities(&dir.0, &[new.fingerprint()]).unwrap();
@@ -122,11 +122,11 @@ fn ca_keys_are_found_by_their_certificate_and_wiped_when_not_kept() {
 
     fs::copy(dir.0.join(authority_file(&new.fingerprint())), dir.0.join(authority_file(&old.fingerprint()))).unwrap();
     let error = authority(&dir.0, old.certificate()).unwrap_err();
-    assert!(error.to_string().contains("for another key"), "{error}");
+    assert!(error.to_string().contains("does not match key"), "{error}");
 }
 
 #[test]
-fn sessions_grow_with_every_start_whatever_the_clock_does() {
+fn sessions_increase_regardless_of_clock() {
     let dir = Dir::new();
     assert_eq!(next_session(&dir.0, "gossip", 1000).unwrap(), 1001);
     assert_eq!(next_session(&dir.0, "gossip", 1000).unwrap(), 1002);
@@ -141,7 +141,7 @@ fn sessions_grow_with_every_start_whatever_the_clock_does() {
 }
 
 #[test]
-fn a_node_that_has_left_keeps_nothing_of_ours_and_all_that_is_not_ours() {
+fn leaving_removes_only_credentials() {
     let dir = Dir::new();
     forget(&dir.0).unwrap();
     node_key(&dir.0).unwrap();
@@ -157,12 +157,12 @@ fn a_node_that_has_left_keeps_nothing_of_ours_and_all_that_is_not_ours() {
 }
 
 #[test]
-fn files_that_are_too_long_are_not_read() {
+fn oversized_files_are_rejected() {
     let dir = Dir::new();
     let path = dir.file(NODE_KEY, "");
     fs::File::options().write(true).open(path).unwrap().set_len(store::MOST_BYTES + 1).unwrap();
     let error = node_key(&dir.0).unwrap_err();
-    assert!(error.source().unwrap().to_string().contains("more than 1048576"), "{error}");
+    assert!(error.source().unwrap().to_string().contains("exceed the limit of 1048576"), "{error}");
 }
 
 const RSA: (&str, &str) = (include_str!("../../testdata/rsa.pem"), include_str!("../../testdata/rsa-pkcs1.key"));
@@ -176,27 +176,27 @@ fn read_external(certificate: &str, key: &str) -> Result<usize, String> {
 }
 
 #[test]
-fn keys_of_all_kinds_and_forms_that_openssl_makes_are_taken() {
+fn all_openssl_key_formats_are_accepted() {
     assert_eq!(read_external(RSA.0, RSA.1), Ok(2));
     assert_eq!(read_external(EC.0, EC.1), Ok(1));
     assert_eq!(read_external(ED25519.0, ED25519.1), Ok(1));
-    // Both in one file, as haproxy has it.
+    // Both in one file, as HAProxy uses.
     let both = format!("{}{}", EC.0, EC.1);
     assert_eq!(read_external(&both, &both), Ok(1));
 }
 
 #[test]
-fn unsuitable_files_are_named_with_the_next_step() {
+fn invalid_files_are_reported_with_a_hint() {
     let cases = [
         (RSA.0, EC.1, "their.pem cannot be used: the certificate (fingerprint "),
-        (RSA.0, EC.1, "do not belong together; the key is taken from "),
+        (RSA.0, EC.1, "do not match; the key was read from "),
         (RSA.0, include_str!("../../testdata/encrypted.key"), "their.key cannot be used: its private key is encrypted"),
         (RSA.0, include_str!("../../testdata/encrypted.key"), "convert it with `openssl pkey -in "),
-        (RSA.0, "", "there is no private key in PEM form in it"),
-        (RSA.1, RSA.1, "their.pem cannot be used: there is no certificate in it; put the node's certificate"),
+        (RSA.0, "", "no PEM private key found"),
+        (RSA.1, RSA.1, "their.pem cannot be used: no certificate found; it must contain the node's PEM certificate"),
         ("\x30\x10", RSA.1, "`openssl x509 -inform DER -in "),
         (&RSA.0[..500], RSA.1, "its PEM sections are damaged"),
-        (include_str!("../../testdata/root.pem"), EC.1, "does not say whose it is"),
+        (include_str!("../../testdata/root.pem"), EC.1, "invalid certificate subject"),
         (include_str!("../../testdata/root.pem"), EC.1, "docs/security.md"),
     ];
     for (certificate, key, expected) in cases {
@@ -208,18 +208,18 @@ fn unsuitable_files_are_named_with_the_next_step() {
 }
 
 #[test]
-fn only_cas_are_taken_for_cas() {
+fn only_ca_certificates_are_trusted() {
     let dir = Dir::new();
     assert_eq!(external_authorities(&dir.file("root.pem", include_str!("../../testdata/root.pem"))).unwrap().len(), 1);
     let error = external_authorities(&dir.file("leaf.pem", EC.0)).unwrap_err().to_string();
-    assert!(error.contains("may not sign others"), "{error}");
+    assert!(error.contains("not a CA certificate"), "{error}");
     let error = external_authorities(&dir.file("none.pem", "")).unwrap_err().to_string();
-    assert!(error.contains("there is no certificate in it; put into it"), "{error}");
+    assert!(error.contains("no certificate found; it must contain"), "{error}");
 }
 
 proptest! {
     #[test]
-    fn pem_is_read_as_it_was_written(sections in prop::collection::vec(prop::collection::vec(any::<u8>(), 1..200), 0..4)) {
+    fn pem_round_trips(sections in prop::collection::vec(prop::collection::vec(any::<u8>(), 1..200), 0..4)) {
         prop_assert_eq!(pem::certificates(&pem::encode(pem::CERTIFICATE, &sections)).unwrap(), sections.clone());
         if let [section] = sections.as_slice() {
             prop_assert_eq!(&*pem::decode_secret(&pem::encode(pem::PRIVATE_KEY, &[section])).unwrap(), section);
@@ -227,7 +227,7 @@ proptest! {
     }
 
     #[test]
-    fn no_text_is_a_panic(text: Vec<u8>, at: prop::sample::Index, byte: u8) {
+    fn pem_parsing_never_panics(text: Vec<u8>, at: prop::sample::Index, byte: u8) {
         let mut changed = RSA.1.as_bytes().to_vec();
         let at = at.index(changed.len());
         changed[at] = byte;

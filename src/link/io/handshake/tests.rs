@@ -1,4 +1,4 @@
-//! Whole handshakes over loopback.
+//! Tests of TLS handshakes over loopback.
 
 use super::*;
 use crate::{
@@ -25,7 +25,7 @@ use zeroize::Zeroizing;
 
 const DAY: Duration = Duration::from_secs(86_400);
 
-/// A cluster with its own CA.
+/// A cluster with a built-in CA.
 struct Cluster {
     id: &'static str,
     ca: Authority,
@@ -77,14 +77,14 @@ async fn pair() -> (TcpStream, TcpStream) {
 type Accepted = io::Result<(TlsStream, Option<Certificate>)>;
 type Connected = io::Result<(TlsStream, Certificate)>;
 
-/// What becomes of a handshake, on both sides.
+/// Runs a handshake and returns the result on both sides.
 async fn meet(server: &Credentials, client: &Credentials) -> (Accepted, Connected) {
     let (inward, outward) = pair().await;
     tokio::join!(accept(inward, server), connect(outward, client))
 }
 
 fn words_of<T>(result: io::Result<T>) -> String {
-    result.err().expect("this must be refused").to_string()
+    result.err().expect("expected a rejection").to_string()
 }
 
 fn name(certificate: &Certificate) -> &str {
@@ -102,7 +102,8 @@ async fn echo(from: &mut TlsStream, to: &mut TlsStream) {
     assert_eq!(&read, b"hello");
 }
 
-/// The server refuses the client, and the client learns why with its first read.
+/// Expects the server to reject the client. Returns the server's error and that of the client's
+/// first read.
 async fn client_is_refused(server: &Credentials, client: &Credentials) -> (String, String) {
     let (accepted, connected) = meet(server, client).await;
     let (mut stream, _) = connected.unwrap();
@@ -111,7 +112,7 @@ async fn client_is_refused(server: &Credentials, client: &Credentials) -> (Strin
 }
 
 #[tokio::test]
-async fn two_nodes_prove_to_each_other_who_they_are() {
+async fn nodes_authenticate_each_other() {
     let cluster = Cluster::new("c1");
     let (accepted, connected) = meet(&cluster.node("d1"), &cluster.node("d2")).await;
     let (mut server, client_is) = accepted.unwrap();
@@ -123,7 +124,7 @@ async fn two_nodes_prove_to_each_other_who_they_are() {
 }
 
 #[tokio::test]
-async fn a_client_without_a_certificate_is_let_in_as_nobody() {
+async fn client_without_certificate_is_anonymous() {
     let cluster = Cluster::new("c1");
     let (accepted, connected) = meet(&cluster.node("d1"), &cluster.guest()).await;
     assert_eq!(accepted.unwrap().1, None);
@@ -131,26 +132,26 @@ async fn a_client_without_a_certificate_is_let_in_as_nobody() {
 }
 
 #[tokio::test]
-async fn two_clusters_never_speak() {
+async fn different_clusters_reject_each_other() {
     let (ours, theirs) = (Cluster::new("ours"), Cluster::new("theirs"));
     let (accepted, connected) = meet(&theirs.node("d9"), &ours.node("d1")).await;
     let connected = words_of(connected);
-    assert!(connected.contains("of another cluster's CA"), "{connected}");
-    assert!(connected.contains("it says node d9 of cluster theirs"), "{connected}");
+    assert!(connected.contains("by another cluster's CA"), "{connected}");
+    assert!(connected.contains("it claims to be node d9 of cluster theirs"), "{connected}");
     let accepted = words_of(accepted);
-    assert!(accepted.contains("refuses our certificate: it does not trust the CA"), "{accepted}");
+    assert!(accepted.contains("rejected our certificate: it does not trust the issuing CA"), "{accepted}");
 
-    // A client that believes anybody's CA is refused all the same.
+    // A client that trusts both CAs is still rejected by the server.
     let trusting = Trust::Authorities(vec![theirs.ca.certificate().to_vec(), ours.ca.certificate().to_vec()]);
     let trusting = Credentials::new(Some(ours.presented("d1", now())), trusting).unwrap();
     let (server_says, client_says) = client_is_refused(&theirs.node("d9"), &trusting).await;
-    assert!(server_says.contains("of another cluster's CA"), "{server_says}");
-    assert!(server_says.contains("it says node d1 of cluster ours"), "{server_says}");
-    assert!(client_says.contains("refuses our certificate: it does not trust the CA"), "{client_says}");
+    assert!(server_says.contains("by another cluster's CA"), "{server_says}");
+    assert!(server_says.contains("it claims to be node d1 of cluster ours"), "{server_says}");
+    assert!(client_says.contains("rejected our certificate: it does not trust the issuing CA"), "{client_says}");
 }
 
 #[tokio::test]
-async fn a_ca_with_our_ca_s_name_is_not_ours() {
+async fn forged_ca_with_same_name_is_rejected() {
     let ours = Cluster::new("c1");
     let forger = rcgen::KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
     let issuer = rcgen::Issuer::from_ca_cert_der(&CertificateDer::from(ours.ca.certificate()), &forger).unwrap();
@@ -168,11 +169,11 @@ async fn a_ca_with_our_ca_s_name_is_not_ours() {
     }
     let (server_says, client_says) = client_is_refused(&ours.node("d2"), &forged).await;
     assert!(server_says.contains("not signed by the CA that it names"), "{server_says}");
-    assert!(client_says.contains("refuses our certificate"), "{client_says}");
+    assert!(client_says.contains("rejected our certificate"), "{client_says}");
 }
 
 #[tokio::test]
-async fn a_trusted_certificate_that_does_not_say_whose_it_is_is_nobody_s() {
+async fn trusted_certificate_without_subject_is_rejected() {
     let root = CertificateDer::from_pem_slice(include_bytes!("../../testdata/root.pem")).unwrap();
     let chain = CertificateDer::pem_slice_iter(include_bytes!("../../testdata/wrong.pem")).take(1).map(Result::unwrap).collect();
     let key = PrivateKeyDer::from_pem_slice(include_bytes!("../../testdata/ed25519.key")).unwrap();
@@ -186,22 +187,22 @@ async fn a_trusted_certificate_that_does_not_say_whose_it_is_is_nobody_s() {
     let (inward, outward) = pair().await;
     let (_, connected) = tokio::join!(nameless.accept(inward), connect(outward, &client));
     let said = words_of(connected);
-    assert!(said.contains("cannot be told who it is") && said.contains("its subject has no CN"), "{said}");
+    assert!(said.contains("cannot identify the peer") && said.contains("its subject has no CN"), "{said}");
 }
 
 #[tokio::test]
-async fn certificates_out_of_their_time_are_refused_with_both_clocks_named() {
+async fn validity_errors_name_both_times() {
     let cluster = Cluster::new("c1");
     let expired = cluster.node_at("old", now() - NODE_LIFETIME - DAY);
     let early = cluster.node_at("new", now() + 3 * DAY);
     let good = cluster.node("d1");
     for (wrong, ours, theirs) in [
-        (&expired, "has expired: it ended ", "by its clock it has expired or is not valid yet"),
-        (&early, "is not valid yet: it begins ", "by its clock it has expired or is not valid yet"),
+        (&expired, "has expired: valid until ", "by its clock it has expired or is not valid yet"),
+        (&early, "is not valid yet: valid from ", "by its clock it has expired or is not valid yet"),
     ] {
         let (accepted, connected) = meet(wrong, &good).await;
         let (connected, accepted) = (words_of(connected), words_of(accepted));
-        assert!(connected.contains(ours) && connected.contains("this machine's clock says 2"), "{connected}");
+        assert!(connected.contains(ours) && connected.contains("local time is 2"), "{connected}");
         assert!(accepted.contains(theirs), "{accepted}");
         let (server_says, client_says) = client_is_refused(&good, wrong).await;
         assert!(server_says.contains(ours), "{server_says}");
@@ -210,22 +211,22 @@ async fn certificates_out_of_their_time_are_refused_with_both_clocks_named() {
 }
 
 #[tokio::test]
-async fn a_token_s_holder_believes_its_cluster_and_no_other() {
+async fn token_pins_its_cluster() {
     let (ours, theirs) = (Cluster::new("ours"), Cluster::new("theirs"));
     let (accepted, connected) = meet(&ours.node("d1"), &ours.joining()).await;
     assert_eq!((name(&connected.unwrap().1), accepted.unwrap().1), ("d1", None));
 
     let said = words_of(meet(&theirs.node("d9"), &ours.joining()).await.1);
-    assert!(said.contains("not in the cluster that the join token was made for"), "{said}");
+    assert!(said.contains("not in the cluster that issued the join token"), "{said}");
     assert!(said.contains("node d9 of cluster theirs"), "{said}");
 
-    // Time counts here too.
+    // Validity dates are checked with a pin too.
     let said = words_of(meet(&ours.node_at("d1", now() - NODE_LIFETIME - DAY), &ours.joining()).await.1);
     assert!(said.contains("has expired"), "{said}");
 }
 
 #[tokio::test]
-async fn a_pinned_certificate_must_be_a_ca_that_was_sent() {
+async fn pinned_certificate_must_be_a_presented_ca() {
     let cluster = Cluster::new("c1");
     let mut presented = cluster.presented("d1", now());
     let leaf = crate::link::fingerprint::fingerprint(&presented.chain[0]);
@@ -233,16 +234,16 @@ async fn a_pinned_certificate_must_be_a_ca_that_was_sent() {
     let server = Credentials::new(Some(presented), cluster.trust()).unwrap();
     let pinned = Credentials::new(None, Trust::Pinned(JoinToken::make(leaf).pin())).unwrap();
     let said = words_of(meet(&server, &pinned).await.1);
-    assert!(said.contains("its CA is another one"), "{said}");
+    assert!(said.contains("it has a different CA"), "{said}");
 
     let mut presented = cluster.presented("d1", now());
     presented.chain.truncate(1);
     let without = Credentials::new(Some(presented), cluster.trust()).unwrap();
-    assert!(words_of(meet(&without, &cluster.joining()).await.1).contains("its CA is another one"));
+    assert!(words_of(meet(&without, &cluster.joining()).await.1).contains("it has a different CA"));
 }
 
 #[tokio::test]
-async fn a_remote_identity_is_let_in_as_a_client_and_is_never_a_server() {
+async fn remote_identity_is_client_only() {
     let cluster = Cluster::new("c1");
     let (made, key) = cluster.ca.make_identity("c1", &"alice".parse().unwrap(), Access::Admin, DAY, now()).unwrap();
     let presented = Presented { chain: vec![made.der, cluster.ca.certificate().to_vec()], key };
@@ -250,17 +251,17 @@ async fn a_remote_identity_is_let_in_as_a_client_and_is_never_a_server() {
     let (accepted, _) = meet(&cluster.node("d1"), &alice).await;
     assert_eq!(name(&accepted.unwrap().1.unwrap()), "alice");
     let said = words_of(meet(&alice, &cluster.node("d1")).await.1);
-    assert!(said.contains("its certificate is not for this"), "{said}");
+    assert!(said.contains("its certificate has the wrong key usage"), "{said}");
 }
 
 #[tokio::test]
-async fn credentials_change_for_new_connections_while_old_ones_go_on() {
+async fn new_credentials_apply_only_to_new_connections() {
     let (old, new) = (Cluster::new("c1"), Cluster::new("c1"));
     let (server, client) = (old.node("d1"), old.node("d2"));
     let (accepted, connected) = meet(&server, &client).await;
     let (mut inward, mut outward) = (accepted.unwrap().0, connected.unwrap().0);
 
-    // Both trust both CAs, then the server changes over, then the old CA is dropped.
+    // Both trust both CAs, then the server switches, then the old CA is dropped.
     let both = Trust::Authorities(vec![old.ca.certificate().to_vec(), new.ca.certificate().to_vec()]);
     client.clone().replace(Some(old.presented("d2", now())), both.clone()).unwrap();
     server.replace(Some(new.presented("d1", now())), both.clone()).unwrap();
@@ -278,20 +279,20 @@ async fn credentials_change_for_new_connections_while_old_ones_go_on() {
 }
 
 #[tokio::test]
-async fn a_change_that_cannot_be_leaves_what_was_there() {
+async fn invalid_replacement_keeps_old_credentials() {
     let cluster = Cluster::new("c1");
     let server = cluster.node("d1");
     let mut mixed = cluster.presented("d1", now());
     mixed.key = Zeroizing::new(NodeKey::generate().pkcs8().to_vec());
     let error = server.replace(Some(mixed), cluster.trust()).unwrap_err().to_string();
-    assert!(error.contains("the certificate (fingerprint ") && error.contains("do not belong together"), "{error}");
+    assert!(error.contains("the certificate (fingerprint ") && error.contains("do not match"), "{error}");
     let leaf = cluster.presented("d1", now()).chain.remove(0);
-    assert!(server.replace(None, Trust::Authorities(vec![leaf])).unwrap_err().to_string().contains("may not sign others"));
+    assert!(server.replace(None, Trust::Authorities(vec![leaf])).unwrap_err().to_string().contains("not a CA certificate"));
     assert!(meet(&server, &cluster.node("d2")).await.0.is_ok());
 }
 
 #[tokio::test]
-async fn every_handshake_is_a_whole_one() {
+async fn sessions_are_never_resumed() {
     let cluster = Cluster::new("c1");
     let (server, client) = (cluster.node("d1"), cluster.node("d2"));
     for _ in 0..3 {
@@ -300,7 +301,7 @@ async fn every_handshake_is_a_whole_one() {
         echo(&mut inward, &mut outward).await;
         assert_eq!(outward.get_ref().1.handshake_kind(), Some(HandshakeKind::Full));
     }
-    // Also when one configuration is used again, as others might.
+    // Not even when one configuration is reused.
     let config = client.client();
     for _ in 0..2 {
         let (inward, outward) = pair().await;
@@ -313,7 +314,7 @@ async fn every_handshake_is_a_whole_one() {
 }
 
 #[tokio::test]
-async fn certificates_of_another_pki_are_as_good() {
+async fn external_pki_certificates_work() {
     let openssl = |chain: &str, key: &str| {
         let chain = CertificateDer::pem_slice_iter(chain.as_bytes()).map(|der| der.unwrap().to_vec()).collect();
         let key = Zeroizing::new(PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap().secret_der().to_vec());
@@ -328,14 +329,14 @@ async fn certificates_of_another_pki_are_as_good() {
         assert_eq!(name(&accepted.unwrap().1.unwrap()), expected);
         assert!(connected.is_ok());
     }
-    assert!(words_of(meet(&admin, &rsa).await.1).contains("not for this"));
+    assert!(words_of(meet(&admin, &rsa).await.1).contains("wrong key usage"));
     let ours = Cluster::new("c1");
     let said = words_of(meet(&rsa, &ours.node("d1")).await.1);
-    assert!(said.contains("of another cluster's CA") && said.contains("it says node d1, fingerprint"), "{said}");
+    assert!(said.contains("by another cluster's CA") && said.contains("it claims to be node d1, fingerprint"), "{said}");
 }
 
 #[tokio::test]
-async fn what_is_no_tls_or_has_no_certificate_is_told_apart() {
+async fn non_tls_and_missing_certificate_are_distinguished() {
     let cluster = Cluster::new("c1");
     let said = |spoken: &'static [u8]| {
         let client = cluster.node("d1");
@@ -353,7 +354,7 @@ async fn what_is_no_tls_or_has_no_certificate_is_told_apart() {
     let http = said(b"HTTP/1.1 400 Bad Request\r\n\r\n").await;
     assert!(http.contains("does not use TLS"), "{http}");
     let closed = said(b"").await;
-    assert!(closed.contains("has closed the connection in the TLS handshake"), "{closed}");
+    assert!(closed.contains("closed the connection during the TLS handshake"), "{closed}");
 
     let (accepted, connected) = meet(&cluster.guest(), &cluster.node("d1")).await;
     let (accepted, connected) = (words_of(accepted), words_of(connected));
@@ -362,7 +363,7 @@ async fn what_is_no_tls_or_has_no_certificate_is_told_apart() {
 }
 
 #[tokio::test]
-async fn a_node_that_trusts_nobody_lets_everybody_be_nobody() {
+async fn empty_trust_list_treats_clients_as_anonymous() {
     let cluster = Cluster::new("c1");
     let trusting_none = Credentials::new(Some(cluster.presented("d1", now())), Trust::Authorities(Vec::new())).unwrap();
     let (accepted, _) = meet(&trusting_none, &cluster.node("d2")).await;
@@ -371,7 +372,7 @@ async fn a_node_that_trusts_nobody_lets_everybody_be_nobody() {
 }
 
 #[test]
-fn private_keys_are_not_shown() {
+fn debug_hides_private_keys() {
     let cluster = Cluster::new("c1");
     let shown = format!("{:?} {:?}", cluster.node("d1"), cluster.guest());
     assert!(shown.starts_with("certificate ") && shown.ends_with(" no certificate") && shown.len() < 60, "{shown}");

@@ -1,4 +1,4 @@
-//! What makes a connection of use: after TLS (`io/stream.rs`), the check that the right node answers, and the hello.
+//! Establishes a connection: TLS, verification of the peer's identity, and the hello.
 
 use super::{CallError, LocalSide, Peers, PoolKey, broken};
 use crate::{
@@ -15,10 +15,10 @@ use crate::{
 use std::net::SocketAddr;
 
 impl Peers {
-    /// From now on, talks only to nodes that support `level`. Called before anything of that level
-    /// is sent, which may be before this node has applied it.
+    /// From now on, connects only to nodes that support `level`. Call this before sending anything
+    /// of that level, which may be before this node has applied it.
     pub fn require_level(&self, level: Level) {
-        let mut required = self.inner.required_level.lock().expect("no holder of this lock panics");
+        let mut required = self.inner.required_level.lock().expect("the lock is not poisoned");
         if level > *required {
             *required = level;
             self.idle().clear();
@@ -26,14 +26,14 @@ impl Peers {
     }
 
     fn level(&self) -> Level {
-        let required = *self.inner.required_level.lock().expect("no holder of this lock panics");
+        let required = *self.inner.required_level.lock().expect("the lock is not poisoned");
         match &self.inner.who {
             LocalSide::Stranger => required,
             LocalSide::Member { directory, .. } => required.max(directory.level()),
         }
     }
 
-    /// Makes a connection that is ready for questions, at a higher level if the other side needs that.
+    /// Connects, and retries at a higher level if the peer requires one.
     pub(super) async fn connect(&self, place: PoolKey) -> Result<OpenConnection, CallError> {
         let level = self.level();
         let mut connected = self.connect_at(place, level).await;
@@ -67,21 +67,23 @@ impl Peers {
         Ok(connected)
     }
 
-    /// A certificate of our CA alone is not enough: a real server must not be taken for the leader.
+    /// Checks that the server is the intended node. A trusted certificate is not enough: a real
+    /// server must not pass for the leader.
     fn check_server(&self, to: Option<NodeId>, addr: SocketAddr, certificate: &Certificate) -> Result<(), CallError> {
         let somebody_else = |found: String| {
             let error = CallError::SomebodyElse { addr, found };
             self.note_refusal(addr, &error.why());
             Err(error)
         };
-        let Subject::Node { name, id, .. } = &certificate.subject else { return somebody_else("no node".to_owned()) };
+        let Subject::Node { name, id, .. } = &certificate.subject else { return somebody_else("not a node".to_owned()) };
         let (expected_name, cluster_id) = match &self.inner.who {
             LocalSide::Stranger => (None, None),
             LocalSide::Member { directory, .. } => (to.and_then(|to| directory.name_of(to)), Some(directory.cluster_id())),
         };
         let is_meant = match (to, id) {
             (Some(to), Some(id)) => to == *id,
-            // A certificate of an external CA has no number. The state knows the number of its name, if this node has the member's record already.
+            // External certificates have no node ID, so compare names if the member's record is
+            // known.
             (Some(_), None) => expected_name.is_none_or(|expected| expected == *name),
             (None, _) => true,
         };
@@ -96,7 +98,7 @@ impl Peers {
         };
         let hello = Hello { version: level.format(PROTOCOL_VERSION), cluster_id, from, to };
         write_frame(stream, &hello, MAX_HELLO_BYTES).await.map_err(|error| broken(addr, error))?;
-        // With TLS 1.3, only the first read shows whether the other side trusts this node's certificate.
+        // In TLS 1.3, only the first read shows whether the peer accepted this node's certificate.
         match read_frame(stream, MAX_HELLO_BYTES).await {
             Ok(Some(Welcome::Welcome)) => {
                 self.refusals().remove(&addr);

@@ -1,4 +1,5 @@
-//! Greetings: connections that are made to be kept, to say hello, or to see the certificate of the node that answers.
+//! Connections made without a request: to warm the pool, to repeat the hello, or to see a peer's
+//! certificate.
 
 use super::{CallError, Peers, PooledConnection, answer_of, exchange};
 use crate::{
@@ -9,22 +10,19 @@ use crate::{
 use std::{net::SocketAddr, time::Duration};
 use tokio::time::{Instant, timeout};
 
-/// The purpose of a greeting.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum GreetingPurpose {
-    /// To have a connection ready, so that a vote does not wait for a handshake. One good connection is enough.
+    /// Keeps one connection ready, so that a vote does not wait for a handshake.
     AtHand,
-    /// As `Keep`, with a new hello: its answer tells this node if it was removed.
+    /// Replaces the pooled connection, because a new hello reveals whether this node was removed.
     Anew,
-    /// Only to say hello: the connection is closed afterwards. A node has few slots for members that do not vote, and in an outage all of them come.
+    /// Sends a hello and closes. Slots for non-voters are few, and in an outage all of them
+    /// connect.
     Short,
 }
 
 impl Peers {
-    /// Says hello to the node at `addr`.
-    ///
-    /// # Errors
-    /// As [`Peers::call`].
+    /// Connects to the node at `addr` and exchanges hellos.
     pub async fn greet(&self, to: NodeId, addr: SocketAddr, greeting: GreetingPurpose) -> Result<(), CallError> {
         let place = (Some(to), addr);
         let has_good = |kept: &Vec<PooledConnection>| kept.iter().any(PooledConnection::is_good);
@@ -32,7 +30,7 @@ impl Peers {
             return Ok(());
         }
         let connected = self.connect_apart(place).await?;
-        // The new connection replaces the former ones: members have few slots at each other.
+        // Replace the older connections, because the peer has few slots.
         let kept = PooledConnection { stream: connected.stream, since: Instant::now() };
         match greeting {
             GreetingPurpose::AtHand | GreetingPurpose::Anew => drop(self.idle().insert(place, vec![kept])),
@@ -41,16 +39,13 @@ impl Peers {
         Ok(())
     }
 
-    /// Connections to `to` that are kept.
+    /// Number of idle connections to `to`.
     #[cfg(test)]
     pub fn kept(&self, to: NodeId, addr: SocketAddr) -> usize {
         self.idle().get(&(Some(to), addr)).map_or(0, Vec::len)
     }
 
-    /// Asks the node with this number at `addr`, over a new connection, and gives the certificate that it has shown with its answer.
-    ///
-    /// # Errors
-    /// As [`Peers::call`].
+    /// Calls node `id` over a new connection. Also returns the certificate that it presented.
     pub async fn call_back<Q: Ask>(
         &self,
         id: NodeId,
@@ -61,19 +56,13 @@ impl Peers {
         self.call_at(Some(id), addr, asked, within).await
     }
 
-    /// The certificate of the node at `addr`, which has proved that it has the key.
-    ///
-    /// # Errors
-    /// As [`Peers::call`].
+    /// Returns the verified certificate of the node at `addr`.
     pub async fn certificate_at(&self, addr: SocketAddr, within: Duration) -> Result<Certificate, CallError> {
         let connected = timeout(within, self.connect((None, addr))).await.unwrap_or(Err(CallError::Late { addr, within }));
         Ok(connected?.certificate)
     }
 
-    /// As [`Peers::call_back`]; without `id`, any node of the cluster may answer.
-    ///
-    /// # Errors
-    /// As [`Peers::call`].
+    /// Like [`Peers::call_back`]. Without `id`, any node of the cluster may respond.
     pub async fn call_at<Q: Ask>(
         &self,
         id: Option<NodeId>,

@@ -1,8 +1,8 @@
-//! Converts a log of format 3 (commit 2ff94a5) entry by entry, keeping log ids and the vote.
+//! Converts a log of format 3 (commit 2ff94a5) entry by entry, keeping log IDs and the vote.
 //!
-//! The old log is only read. The new one is written under another name, read back, and then renamed
-//! over the old one, which keeps a second name. So a crash at any point leaves a whole log of one
-//! format or the other, and the next start either begins again or finds the work done.
+//! The old log is only read. The new one is written under another name, read back, and renamed over
+//! the old one, which is kept under a second name. A crash at any point leaves a complete log in
+//! one of the two formats, so the next start either converts again or finds the work done.
 
 use super::{
     Contents, Disk, DiskChange, LOG, LogOwner, MAX_SMALL_BYTES, SMALL, StoredSnapshot, damaged, entry_place, failure,
@@ -37,7 +37,7 @@ use std::{
 const KEPT: &str = "raft.redb.format-3";
 /// The new log, until it is complete.
 const UNFINISHED: &str = "raft.converting";
-/// Files that a conversion may leave in the data directory. They hold keys.
+/// Files that a conversion may leave in the data directory. They contain keys.
 pub const MIGRATION_FILES: [&str; 2] = [KEPT, UNFINISHED];
 /// The snapshot version that goes with log format 15. Later builds keep reading it.
 const SNAPSHOT_VERSION: u16 = 14;
@@ -61,10 +61,10 @@ pub fn open(path: &Path, owner: &LogOwner) -> Result<(Disk, Contents), StoreErro
 }
 
 fn migrate(path: &Path, owner: &LogOwner) -> Result<(), StoreError> {
-    // Stays open to the end: its lock keeps other processes out.
+    // Kept open, so that its lock excludes other processes.
     let old = Disk { database: open_database(path)?, path: path.to_owned(), owner: owner.clone() };
     let changes = catch_unwind(AssertUnwindSafe(|| convert(&old, owner)));
-    let changes = changes.unwrap_or_else(|_| Err(damaged(path, "reading it fails on an internal check")))?;
+    let changes = changes.unwrap_or_else(|_| Err(damaged(path, "redb panicked while reading it")))?;
 
     let io = |source| StoreError::Io { path: path.to_owned(), doing: "convert", source };
     let [kept, unfinished] = MIGRATION_FILES.map(|name| path.with_file_name(name));
@@ -92,7 +92,7 @@ fn convert(old: &Disk, owner: &LogOwner) -> Result<Vec<DiskChange>, StoreError> 
     let small = transaction.open_table(SMALL).map_err(|e| failed(e.into()))?;
 
     let stamp: Option<(u32, String, u64)> = old.value(&small, "stamp", MAX_SMALL_BYTES)?;
-    let (_, cluster_id, node_id) = stamp.ok_or_else(|| damaged(path, "it does not say whose it is"))?;
+    let (_, cluster_id, node_id) = stamp.ok_or_else(|| damaged(path, "it has no owner stamp"))?;
     if (&cluster_id, node_id) != (&owner.cluster_id, owner.node_id) {
         let found = LogOwner::new(&cluster_id, node_id).describe();
         return Err(StoreError::Foreign { path: path.clone(), found, expected: owner.describe() });
@@ -158,7 +158,7 @@ mod tests {
     };
 
     #[test]
-    fn an_entry_that_is_refused_today_stops_the_conversion() {
+    fn entry_rejected_by_this_version_stops_conversion() {
         let joining = fixture::joining("r9", 29, Role::RealServer);
         let convert = |addr: &str| {
             let command = OldCommand::NodeJoined(Joining { addr: addr.parse().unwrap(), ..joining.clone() });

@@ -1,4 +1,4 @@
-//! Real files: what was written comes back; whatever is done to the file is found; nothing panics.
+//! Tests of round trips and corruption detection on real files.
 
 use super::*;
 use crate::{
@@ -52,7 +52,7 @@ fn written(scratch: &Scratch) -> PathBuf {
 }
 
 #[test]
-fn what_is_written_comes_back() {
+fn written_data_round_trips() {
     let scratch = Scratch::new();
     let path = written(&scratch);
     let (disk, contents) = Disk::open(&path, &stamp()).unwrap();
@@ -71,7 +71,7 @@ fn what_is_written_comes_back() {
 }
 
 #[test]
-fn a_log_that_is_not_there_or_not_ours_is_named() {
+fn missing_foreign_or_locked_log_is_reported() {
     let scratch = Scratch::new();
     let path = scratch.path().join("raft.redb");
     let error = Disk::open(&path, &stamp()).unwrap_err();
@@ -88,7 +88,7 @@ fn a_log_that_is_not_there_or_not_ours_is_named() {
 }
 
 #[test]
-fn a_file_cut_short_anywhere_is_refused() {
+fn truncated_file_is_rejected() {
     let scratch = Scratch::new();
     let path = written(&scratch);
     let whole = fs::read(&path).unwrap();
@@ -102,9 +102,8 @@ fn a_file_cut_short_anywhere_is_refused() {
     assert!(matches!(Disk::open(&path, &stamp()), Err(StoreError::Damaged { .. })));
 }
 
-/// Wherever a bit flips, what is read is what was written, or nothing is.
 #[test]
-fn a_flipped_bit_anywhere_is_found_or_changes_nothing() {
+fn bit_flip_is_detected_or_harmless() {
     let scratch = Scratch::new();
     let path = written(&scratch);
     let whole = fs::read(&path).unwrap();
@@ -118,17 +117,17 @@ fn a_flipped_bit_anywhere_is_found_or_changes_nothing() {
             found += 1;
             continue;
         };
-        // The byte was in a page that is free: redb keeps former versions of pages there.
-        assert_eq!(contents.entries.len(), 40, "byte {at}: entries are lost and nobody noticed");
+        // The byte was in a free page, where redb leaves old page versions.
+        assert_eq!(contents.entries.len(), 40, "byte {at}: entries were lost undetected");
         assert!(contents.entries.iter().all(|(index, (found, _))| *found == entry(*index)), "byte {at}");
         assert_eq!((contents.vote, contents.committed), (Some(Vote::new(3, 1)), Some(id(30))), "byte {at}");
     }
-    assert!(found > 5, "{found} found: the test damages the wrong bytes");
+    assert!(found > 5, "only {found} detected: the test corrupts the wrong bytes");
 }
 
-/// Our own checksums, without redb's: the pages are whole, the record is another one's.
+/// redb's pages are intact here, so only the record checksum can detect the change.
 #[test]
-fn a_record_that_was_changed_through_the_database_is_found() {
+fn record_checksum_detects_corruption() {
     let scratch = Scratch::new();
     let path = written(&scratch);
     let (disk, _) = Disk::open(&path, &stamp()).unwrap();
@@ -137,17 +136,17 @@ fn a_record_that_was_changed_through_the_database_is_found() {
     disk.write(&[DiskChange::Append { index: 17, sealed }]).unwrap();
     drop(disk);
     let error = Disk::open(&path, &stamp()).unwrap_err();
-    assert!(error.to_string().contains("entry 17 does not fit its checksum"), "{error}");
+    assert!(error.to_string().contains("entry 17 has a bad checksum"), "{error}");
 }
 
-/// The same after a crash, when redb repairs: the last commit must not be taken for one that was torn.
+/// redb's crash recovery must not mistake a corrupt last commit for a torn one.
 #[test]
-fn a_damaged_last_commit_is_not_rolled_back_after_a_crash() {
+fn corrupt_last_commit_is_not_rolled_back() {
     let scratch = Scratch::new();
     let path = written(&scratch);
     let (disk, _) = Disk::open(&path, &stamp()).unwrap();
     disk.write(&[append(entry(40)), DiskChange::Vote(Vote::new(9, 1))]).unwrap();
-    // As a power cut leaves it: the file as it is while it is open.
+    // Simulate a power cut by copying the file while it is open.
     let mut crashed = Vec::new();
     fs::File::open(&path).unwrap().read_to_end(&mut crashed).unwrap();
     drop(disk);
@@ -167,7 +166,7 @@ fn a_damaged_last_commit_is_not_rolled_back_after_a_crash() {
 }
 
 #[test]
-fn parts_that_do_not_fit_together_are_refused() {
+fn inconsistent_contents_are_rejected() {
     let scratch = Scratch::new();
     let path = written(&scratch);
     let (disk, _) = Disk::open(&path, &stamp()).unwrap();
@@ -177,11 +176,11 @@ fn parts_that_do_not_fit_together_are_refused() {
     assert!(error.to_string().contains("entry 40 is missing"), "{error}");
 
     let contents = |committed, purged| Contents { committed, purged, ..Contents::default() };
-    assert!(contents(Some(id(3)), None).verify().unwrap_err().contains("its end is missing"));
-    assert!(contents(None, Some(id(3))).verify().unwrap_err().contains("no snapshot has them"));
+    assert!(contents(Some(id(3)), None).verify().unwrap_err().contains("it ends before its commit index"));
+    assert!(contents(None, Some(id(3))).verify().unwrap_err().contains("no snapshot covers them"));
 }
 
-/// A real file on a disk that is full while `full` says so.
+/// A real file whose writes fail with `ENOSPC` while `full` is set.
 #[derive(Debug)]
 struct FullDisk {
     file: FileBackend,
@@ -221,7 +220,7 @@ impl redb::StorageBackend for FullDisk {
 }
 
 #[test]
-fn a_full_disk_is_named_and_what_was_stored_before_is_there_when_there_is_room_again() {
+fn full_disk_is_reported_and_loses_nothing() {
     let scratch = Scratch::new();
     let path = written(&scratch);
     let full = Arc::new(AtomicBool::new(false));
@@ -235,7 +234,7 @@ fn a_full_disk_is_named_and_what_was_stored_before_is_there_when_there_is_room_a
     assert!(matches!(&error, StoreError::Io { source, .. } if source.kind() == io::ErrorKind::StorageFull), "{error}");
     assert!(error.to_string().contains("the disk is full"), "{error}");
     full.store(false, Ordering::Relaxed);
-    assert!(disk.write(&[append(entry(41))]).is_err(), "what the file holds is not known: it has to be opened again");
+    assert!(disk.write(&[append(entry(41))]).is_err(), "the file must be reopened after a failed write");
     drop(disk);
     let (disk, contents) = Disk::open(&path, &stamp()).unwrap();
     assert!(contents.entries.len() >= 41, "{} entries", contents.entries.len());
@@ -243,14 +242,14 @@ fn a_full_disk_is_named_and_what_was_stored_before_is_there_when_there_is_room_a
 }
 
 #[test]
-fn nobody_else_may_read_the_log_and_nothing_shows_what_is_in_it() {
+fn log_is_private_and_debug_hides_content() {
     use std::os::unix::fs::PermissionsExt;
     let scratch = Scratch::new();
     let path = scratch.path().join("raft.redb");
     Disk::create(&path, &stamp()).unwrap();
     let mode = || fs::metadata(&path).unwrap().permissions().mode() & 0o777;
     assert_eq!(mode(), 0o600);
-    // One that an older version has made.
+    // A file created by an older version.
     fs::set_permissions(&path, fs::Permissions::from_mode(0o644)).unwrap();
     drop(Disk::open(&path, &stamp()).unwrap());
     assert_eq!(mode(), 0o600);

@@ -1,4 +1,4 @@
-//! openraft's own suite over the real log and state machine, the order of knowing, and a disk that fails.
+//! Tests of the log store: openraft's own suite, the ordering with the guard, and durability.
 
 use super::*;
 use crate::{
@@ -66,7 +66,7 @@ async fn openrafts_own_suite_passes() {
     Suite::test_all(Builder).await.unwrap();
 }
 
-/// Notes what it is told, and what of it is on disk at that moment.
+/// A fake guard that records the memberships reported to it.
 struct Witness {
     path: PathBuf,
     told: Mutex<Vec<(u64, Vec<BTreeSet<u64>>)>>,
@@ -88,7 +88,7 @@ impl Witness {
 impl MembershipObserver for Witness {
     async fn effective(&self, membership: LeaseMembership) -> Result<(), MembershipObserverError> {
         if *self.deaf.lock().unwrap() {
-            return Err(MembershipObserverError("it is deaf".to_owned()));
+            return Err(MembershipObserverError("the guard failed".to_owned()));
         }
         if self.silent {
             std::future::pending::<()>().await;
@@ -101,25 +101,25 @@ impl MembershipObserver for Witness {
 }
 
 #[tokio::test]
-async fn the_guard_knows_every_effective_membership_before_it_counts_as_stored() {
+async fn guard_gets_each_membership_before_it_is_stored() {
     let scratch = Scratch::new();
     let witness = Witness::new(&scratch);
     let mut log = fresh(&scratch, witness.clone()).await;
-    assert_eq!(witness.heard(), [(0, vec![])], "an empty log says that nobody votes");
+    assert_eq!(witness.heard(), [(0, vec![])], "an empty log has no voters");
 
     append(&mut log, [membership_ent::<TypeConfig>(1, 1, 0, voters(&[1])), blank_ent::<TypeConfig>(1, 1, 1)]).await.unwrap();
     assert_eq!(witness.heard(), [(0, voters(&[1]))]);
     append(&mut log, [blank_ent::<TypeConfig>(1, 1, 2)]).await.unwrap();
-    assert_eq!(witness.heard(), [], "nothing new to say");
+    assert_eq!(witness.heard(), [], "the membership is unchanged");
     append(&mut log, [membership_ent::<TypeConfig>(1, 1, 3, voters(&[1, 2]))]).await.unwrap();
     append(&mut log, [membership_ent::<TypeConfig>(1, 1, 4, voters(&[1, 2, 3]))]).await.unwrap();
     assert_eq!(witness.heard(), [(3, voters(&[1, 2])), (4, voters(&[1, 2, 3]))]);
     log.truncate_after(Some(id(3))).await.unwrap();
-    assert_eq!(witness.heard(), [(3, voters(&[1, 2]))], "goes back with the log");
+    assert_eq!(witness.heard(), [(3, voters(&[1, 2]))], "truncation reverts the membership");
 
     log.close().await.unwrap();
     let (log, _) = open(&scratch, witness.clone()).await;
-    assert_eq!(witness.heard(), [(3, voters(&[1, 2]))], "and is told at start");
+    assert_eq!(witness.heard(), [(3, voters(&[1, 2]))], "the membership is reported at startup");
 
     let membership = openraft::Membership::new_with_defaults(voters(&[1, 2, 3, 4]), []);
     let meta = crate::raft::types::SnapshotMeta {
@@ -132,16 +132,16 @@ async fn the_guard_knows_every_effective_membership_before_it_counts_as_stored()
 }
 
 #[tokio::test]
-async fn nothing_is_stored_that_the_guard_was_not_told() {
+async fn guard_failure_stops_storage() {
     let scratch = Scratch::new();
     let witness = Witness::new(&scratch);
     let mut log = fresh(&scratch, witness.clone()).await;
     append(&mut log, [membership_ent::<TypeConfig>(1, 1, 0, voters(&[1]))]).await.unwrap();
     *witness.deaf.lock().unwrap() = true;
     let error = append(&mut log, [membership_ent::<TypeConfig>(1, 1, 1, voters(&[1, 2]))]).await.unwrap_err();
-    assert!(error.to_string().contains("it is deaf"), "{error}");
+    assert!(error.to_string().contains("the guard failed"), "{error}");
     *witness.deaf.lock().unwrap() = false;
-    assert!(append(&mut log, [blank_ent::<TypeConfig>(1, 1, 2)]).await.is_err(), "and nothing after it");
+    assert!(append(&mut log, [blank_ent::<TypeConfig>(1, 1, 2)]).await.is_err(), "later writes fail too");
     assert!(matches!(log.failure().borrow().as_deref(), Some(StoreError::Untold { .. })));
     let _ = log.close().await;
     let (mut log, _) = open(&scratch, witness).await;
@@ -149,7 +149,7 @@ async fn nothing_is_stored_that_the_guard_was_not_told() {
 }
 
 #[tokio::test]
-async fn a_guard_that_does_not_answer_stops_the_log() {
+async fn guard_timeout_stops_the_log() {
     let scratch = Scratch::new();
     let silent = Witness { silent: true, ..Arc::into_inner(Witness::new(&scratch)).unwrap() };
     let path = scratch.path().join(FILE);
@@ -157,11 +157,11 @@ async fn a_guard_that_does_not_answer_stops_the_log() {
     let (disk, contents) = Disk::open(&path, &stamp()).unwrap();
     let started = LogStore::start(disk, contents, path, Arc::new(silent), Duration::from_millis(50)).await;
     let Err(error) = started else { panic!("the log opened") };
-    assert!(error.to_string().contains("does not answer"), "{error}");
+    assert!(error.to_string().contains("did not respond"), "{error}");
 }
 
 #[tokio::test]
-async fn what_is_known_as_committed_survives_a_clean_stop_and_soon_a_crash() {
+async fn commit_index_is_persisted() {
     let scratch = Scratch::new();
     let mut log = fresh(&scratch, Arc::new(NoGuard)).await;
     append(&mut log, (0..5).map(|index| blank_ent::<TypeConfig>(1, 1, index))).await.unwrap();
@@ -180,24 +180,24 @@ async fn what_is_known_as_committed_survives_a_clean_stop_and_soon_a_crash() {
         std::fs::write(copy.path().join(FILE), bytes).unwrap();
         Disk::open(&copy.path().join(FILE), &stamp()).unwrap().1.committed
     };
-    assert_eq!(on_disk(crashed), Some(id(2)), "with the next entry");
+    assert_eq!(on_disk(crashed), Some(id(2)), "written with the next entry");
     for _ in 0..100 {
         tokio::time::sleep(Duration::from_millis(20)).await;
         if on_disk(std::fs::read(&path).unwrap()) == Some(id(5)) {
             return;
         }
     }
-    panic!("without a next entry it is never written");
+    panic!("the commit index was not written by the timer");
 }
 
-/// A text whose letters follow no rule that a compressor would find, four bits each.
+/// Random hex text, which compresses to half at best.
 fn incompressible(bytes: usize) -> String {
     let random: Vec<u8> = (0..bytes / 2).map(|_| rand::random()).collect();
     data_encoding::HEXLOWER.encode(&random)
 }
 
 #[tokio::test]
-async fn entries_for_a_follower_come_in_portions_that_fit_a_frame() {
+async fn follower_batches_fit_a_frame() {
     let scratch = Scratch::new();
     let mut log = fresh(&scratch, Arc::new(NoGuard)).await;
     let big = |index| {
@@ -217,7 +217,7 @@ async fn entries_for_a_follower_come_in_portions_that_fit_a_frame() {
 }
 
 #[tokio::test]
-async fn a_snapshot_and_the_entries_after_it_come_back() {
+async fn snapshot_and_later_entries_are_restored() {
     let scratch = Scratch::new();
     let mut log = fresh(&scratch, Arc::new(NoGuard)).await;
     append(&mut log, (0..8).map(|index| blank_ent::<TypeConfig>(1, 1, index))).await.unwrap();

@@ -1,4 +1,5 @@
-//! What a member can say that ends chitchat, each tried on a bare one, which it does end, and on one behind this transport.
+//! Messages that crash chitchat. Each is tried on a bare instance, which must fail, and on one
+//! behind this transport, which must survive.
 
 use super::{super::*, Node, nodes};
 use crate::{
@@ -15,16 +16,16 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-/// Somebody with a socket, who may be a member.
+/// The sender of the malicious messages.
 struct Liar {
     socket: UdpSocket,
-    /// None among bare chitchats.
+    /// `None` when testing bare chitchat.
     seal: Option<Seal>,
-    /// Where it leaves what is too long for datagrams, as number 3.
+    /// The victim's bulk inbox, used as node 3.
     slot: ParcelInbox,
 }
 
-/// Whom it talks to, and about whom besides.
+/// The victim, the attacker and a third node.
 struct Scene {
     victim: ChitchatHandle,
     me: ChitchatId,
@@ -67,7 +68,7 @@ impl Scene {
         };
         let socket = UdpSocket::bind(liar.addr).await.unwrap();
         let scene = Self { victim, me, other, liar: Liar { socket, seal: (!bare).then_some(liar.transport.seal), slot }, losses };
-        // It knows both, and a few keys of the other.
+        // Introduce the third node and a few of its keys.
         let known = digest(&[(&scene.other, 5, 0, 3)]);
         scene.tell(&syn("blue", &known)).await;
         scene.tell(&ack(&[node(&scene.other, 0, 0), set("rev", "7", 1), set("sig", "1", 3)])).await;
@@ -96,7 +97,7 @@ impl Scene {
             return;
         }
         self.liar.socket.send_to(&seal.seal(to, body).unwrap(), to).await.unwrap();
-        // It may be asked to say it again for this start of the other.
+        // The victim may send a notice, which needs a retransmission.
         let mut buffer = [0; MAX_DATAGRAM_BYTES];
         while let Ok(got) = timeout(Duration::from_millis(30), self.liar.socket.recv_from(&mut buffer)).await {
             if let Ok(Opened::Answer(again)) = seal.open(to, &mut buffer[..got.unwrap().0], BootClock.now()) {
@@ -105,7 +106,7 @@ impl Scene {
         }
     }
 
-    /// Whether it is still there, and can go on speaking, after it has done with all that it was told.
+    /// True if the victim can still publish and shut down after processing all messages.
     async fn survives(self) -> bool {
         let Self { victim, .. } = self;
         let speaks = async {
@@ -124,7 +125,7 @@ impl Scene {
     }
 }
 
-/// The same words, made of the names in the scene.
+/// Asserts that the messages crash only a bare chitchat.
 async fn ends_only_a_bare_chitchat(why: Option<Refusal>, words: impl Fn(&Scene) -> Vec<Vec<u8>>) {
     for bare in [true, false] {
         let scene = Scene::new(bare).await;
@@ -143,14 +144,14 @@ async fn ends_only_a_bare_chitchat(why: Option<Refusal>, words: impl Fn(&Scene) 
 
 /// `state.rs`, `apply_delta`: `assert!(node_delta.max_version >= self.max_version)`.
 #[tokio::test]
-async fn a_greatest_version_below_that_of_a_key() {
+async fn max_version_below_key_version() {
     let words = |scene: &Scene| vec![ack(&[node(&scene.other, 0, 3), set("rev", "8", 13), max_version(4)])];
     ends_only_a_bare_chitchat(Some(Refusal::Order), words).await;
 }
 
 /// `state.rs`, `set` and `delete`: `self.max_version + 1`; in release `assert!(version > self.max_version)`.
 #[tokio::test]
-async fn the_last_version_there_is_of_the_node_itself() {
+async fn own_version_at_u64_max() {
     let words = |scene: &Scene| vec![ack(&[node(&scene.me, 0, 0), max_version(u64::MAX)])];
     ends_only_a_bare_chitchat(Some(Refusal::Number), words).await;
     let words = |scene: &Scene| vec![ack(&[node(&scene.me, 0, 0), set("rev", "8", u64::MAX)])];
@@ -159,9 +160,10 @@ async fn the_last_version_there_is_of_the_node_itself() {
     ends_only_a_bare_chitchat(Some(Refusal::Number), words).await;
 }
 
-/// `delta.rs`, `try_add_op`: `assert!(self.delta_builder.apply_op(delta_op).is_ok())`, when it passes on what it was told.
+/// `delta.rs`, `try_add_op`: `assert!(self.delta_builder.apply_op(delta_op).is_ok())`, when
+/// relaying the delta.
 #[tokio::test]
-async fn two_keys_of_one_version() {
+async fn two_keys_with_same_version() {
     let twice = |scene: &Scene| {
         let changes = [node(&scene.other, 0, 3), set("a", "1", 10), max_version(5), set("b", "1", 10)];
         vec![ack(&changes), syn("blue", &digest(&[]))]
@@ -171,14 +173,14 @@ async fn two_keys_of_one_version() {
 
 /// `listener.rs`, `trigger_event`: `&key[0..1]`.
 #[tokio::test]
-async fn a_key_whose_first_letter_is_of_two_bytes() {
+async fn key_starting_with_multibyte_character() {
     let words = |scene: &Scene| vec![ack(&[node(&scene.other, 0, 3), set("\u{e9}", "1", 4)])];
     ends_only_a_bare_chitchat(Some(Refusal::Text), words).await;
 }
 
 /// `lib.rs`, `process_message`: `MAX_UDP_DATAGRAM_PAYLOAD_SIZE - 1 - self_digest.serialized_len()`; `delta.rs`, `with_mtu`: `assert!(mtu >= 100)`.
 #[tokio::test]
-async fn more_starts_than_a_digest_has_room_for() {
+async fn digest_overflow() {
     let strangers = |scene: &Scene| {
         let named = |last: char| ChitchatId::new(last.to_string().repeat(40_000), 1, scene.other.gossip_advertise_addr);
         let one = |id: &ChitchatId| syn("blue", &digest(&[(id, 5, 0, 3)]));
@@ -193,9 +195,10 @@ async fn more_starts_than_a_digest_has_room_for() {
     ends_only_a_bare_chitchat(Some(Refusal::Crowd), starts).await;
 }
 
-/// `state.rs`, `apply_delta`: what forgets more than this node has said would empty its own word, and set its heartbeat back to nothing. Not a panic.
+/// `state.rs`, `apply_delta`: a GC version above the node's own would silently clear its state and
+/// reset its heartbeat.
 #[tokio::test]
-async fn this_nodes_own_word_is_not_reset() {
+async fn own_state_is_not_reset() {
     for bare in [true, false] {
         let scene = Scene::new(bare).await;
         scene.tell(&ack(&[node(&scene.me, 1000, 0), set("junk", "1", 2000)])).await;
@@ -205,9 +208,10 @@ async fn this_nodes_own_word_is_not_reset() {
     }
 }
 
-/// `types.rs`, `Heartbeat::inc`: no message reaches a node's own heartbeat; of another it would stay the last one for ever.
+/// `types.rs`, `Heartbeat::inc`: messages cannot change a node's own heartbeat, but another node's
+/// would stay at the maximum forever.
 #[tokio::test]
-async fn the_last_heartbeat_there_is() {
+async fn heartbeat_at_u64_max() {
     for bare in [true, false] {
         let scene = Scene::new(bare).await;
         scene.tell(&syn("blue", &digest(&[(&scene.me, u64::MAX, 0, 0), (&scene.other, u64::MAX, 0, 3)]))).await;
