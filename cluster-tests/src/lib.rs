@@ -1,4 +1,5 @@
-//! What proves `lvs-agent`: the lab (real kernels, one network namespace per host), the simulation and the fuzzer; and what makes the package's pages.
+//! Test tools for `lvs-agent`: the lab (a real kernel with one network namespace per host), the
+//! simulation and the fuzzer. Also generates the package's man pages.
 
 pub mod fuzz;
 pub mod lab;

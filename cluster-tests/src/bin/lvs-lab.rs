@@ -1,4 +1,4 @@
-//! Entry point of the lab: one binary, called by the name of the verb it is to carry out.
+//! Entry point of the lab: a multicall binary, linked under the name of each command.
 
 fn main() -> std::process::ExitCode {
     cluster_tests::lab::cli::main()

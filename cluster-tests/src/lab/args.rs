@@ -1,4 +1,4 @@
-//! The command line of the verbs: names, arguments, help.
+//! Command-line definitions of the lab's commands.
 #![expect(missing_docs, reason = "doc comments here are the help that users read; a name that says it all has none")]
 
 use super::attack::args::Attack;
@@ -15,10 +15,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 #[derive(Parser)]
-#[command(name = "lvs-lab", about = "The verbs of the lab; scripts/lab brings one up", version)]
+#[command(name = "lvs-lab", about = "Commands for use inside the lab; scripts/lab starts one", version)]
 pub struct Direct {
     #[command(subcommand)]
-    /// What to do.
     pub verb: Verb,
 }
 
@@ -26,23 +25,22 @@ pub struct Direct {
 #[command(multicall = true)]
 pub struct ByName {
     #[command(subcommand)]
-    /// What to do.
     pub verb: Verb,
 }
 
 fn millis(text: &str) -> Result<Duration, String> {
-    let ms: f64 = text.parse().map_err(|_| format!("{text:?} is no number of milliseconds"))?;
+    let ms: f64 = text.parse().map_err(|_| format!("{text:?} is not a number of milliseconds"))?;
     if !(ms > 0.0 && ms < 1e9) {
-        return Err(format!("{text:?} is no sensible number of milliseconds"));
+        return Err(format!("{text:?} milliseconds is out of range"));
     }
     Ok(Duration::from_secs_f64(ms / 1e3))
 }
 
-/// For `value_parser`.
+/// Parses a positive number of seconds, for `value_parser`.
 pub fn seconds(text: &str) -> Result<Duration, String> {
-    let seconds: f64 = text.parse().map_err(|_| format!("{text:?} is no number of seconds"))?;
+    let seconds: f64 = text.parse().map_err(|_| format!("{text:?} is not a number of seconds"))?;
     if !(seconds > 0.0 && seconds < 1e6) {
-        return Err(format!("{text:?} is no sensible number of seconds"));
+        return Err(format!("{text:?} seconds is out of range"));
     }
     Ok(Duration::from_secs_f64(seconds))
 }
@@ -65,13 +63,13 @@ fn signal(text: &str) -> Result<Signal, String> {
         "KILL" | "9" => Ok(Signal::KILL),
         "HUP" | "1" => Ok(Signal::HUP),
         "QUIT" | "3" => Ok(Signal::QUIT),
-        other => Err(format!("{other:?} is none of TERM, INT, KILL, HUP, QUIT")),
+        other => Err(format!("unknown signal {other:?}: use TERM, INT, KILL, HUP or QUIT")),
     }
 }
 
 #[derive(Subcommand)]
 pub enum Verb {
-    /// Run a command on a host; its input, output and exit status are the command's
+    /// Run a command on a host, passing through its input, output and exit status
     #[command(
         after_help = "Examples:\n  on d1 lvs-agent status --json\n  on c curl -s http://$VIP/\n  on r1 df /var/lib/lvs-agent"
     )]
@@ -80,40 +78,40 @@ pub enum Verb {
         #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
         command: Vec<OsString>,
     },
-    /// Cut the power of a host: cable, processes and kernel state are gone at once; its disk stays
+    /// Power a host off: its link, processes and kernel state vanish at once, and its disk stays
     #[command(after_help = "Example:\n  power-off $(holder)")]
     PowerOff { host: Host },
-    /// Give a host its power back: fresh kernel state, web server and agent started as at boot
+    /// Power a host on with fresh kernel state, and start its web server and agent
     PowerOn { host: Host },
-    /// Let nothing through between two hosts, or between one host and everyone
+    /// Drop all traffic between two hosts, or between one host and all others
     #[command(
-        after_help = "Examples:\n  cut d1 r1              neither hears the other\n  cut --one-way d1 r1    what d1 sends does not reach r1\n  cut d1                 d1 hears nobody and nobody hears d1\n  heal                   everything is well again"
+        after_help = "Examples:\n  cut d1 r1              drop both directions\n  cut --one-way d1 r1    drop frames from d1 to r1\n  cut d1                 isolate d1 from all hosts\n  heal                   undo all of it"
     )]
     Cut {
-        /// Only what A sends to B (or to everyone) is lost
+        /// Drop only frames from A to B (or to all hosts)
         #[arg(long)]
         one_way: bool,
         a: Host,
         b: Option<Host>,
     },
-    /// Lose a part of the frames of a host, in each direction; 0 ends it
+    /// Drop a percentage of a host's frames in each direction; 0 turns it off
     Loss {
         host: Host,
         #[arg(value_parser = percent)]
         percent: f64,
     },
-    /// Delay the frames of a host, in each direction; 0 ends it
+    /// Delay a host's frames in each direction; 0 turns it off
     Delay {
         host: Host,
         #[arg(value_parser = at_least_zero)]
         ms: f64,
-        /// How far the delay varies either way, in milliseconds
+        /// Maximum deviation from the delay, in milliseconds
         #[arg(value_parser = at_least_zero, default_value = "0")]
         jitter: f64,
     },
-    /// Take away every cut, loss and delay
+    /// Remove all cuts, loss and delay
     Heal,
-    /// Set the clock on the wall ahead, for all hosts at once; in a guest kernel only, never on a machine
+    /// Advance the wall clock of all hosts; works only in a guest kernel
     ClockAhead {
         #[arg(value_name = "SECONDS")]
         seconds: u32,
@@ -127,7 +125,7 @@ pub enum Verb {
         #[arg(required = true)]
         hosts: Vec<Host>,
     },
-    /// End the agent of a host and wait until it is gone
+    /// Stop a host's agent and wait until it has exited
     StopAgent {
         host: Host,
         /// TERM, INT, KILL (to guard and worker), HUP or QUIT
@@ -137,106 +135,112 @@ pub enum Verb {
         #[arg(long, value_name = "SECONDS", default_value = "15", value_parser = seconds)]
         wait: Duration,
     },
-    /// Print "guard PID", "worker PID" and "runner PID" of a host's agent; exit status 1 when none runs
+    /// Print "guard PID", "worker PID" and "runner PID" of a host's agent; exits 1 if none runs
     AgentPids { host: Host },
-    /// Have the clock of a host's guard run fast, or slow where PERMILLE is negative, and then on at the right rate, as far off as it is by then
+    /// Run the clock of a host's guard fast (or slow, if PERMILLE is negative), then keep the
+    /// offset
     ///
-    /// Goes on until SIGTERM, or until the guard ends: its clock would go back otherwise. Prints a line when it has begun.
+    /// Prints a line when the skew starts. Runs until SIGTERM or until the guard exits, because
+    /// detaching would make the clock jump back.
     SkewClock {
         host: Host,
-        /// By how many thousandths
+        /// Rate error in parts per thousand
         #[arg(value_parser = clap::value_parser!(i32).range(-900..=900), allow_negative_numbers = true)]
         permille: i32,
-        /// For how long it runs at another rate
+        /// Duration of the rate error
         #[arg(long = "for", value_name = "SECONDS", value_parser = seconds)]
         span: Duration,
-        /// All clocks of the worker instead, that on the wall, too
+        /// Skew all clocks of the worker instead, including the wall clock
         #[arg(long)]
         worker: bool,
     },
-    /// Keep a host's guard waiting for the kernel, as while another program has one of the kernel's locks: by turns for MS and not at all for MS
+    /// Block the netlink requests of a host's guard, as if another program held a kernel lock
     ///
-    /// Prints a line when it has begun. SIGTERM ends it.
+    /// Alternates between MS blocked and MS free. Prints a line when it starts, and stops on
+    /// SIGTERM.
     StallNetlink {
         host: Host,
-        /// How long the lock is taken at a time
+        /// How long the lock is held each time
         #[arg(long = "ms", value_name = "MS", value_parser = millis)]
         taken: Duration,
-        /// How long this goes on
+        /// Total duration
         #[arg(long = "for", value_name = "SECONDS", value_parser = seconds)]
         span: Duration,
-        /// Which lock
+        /// The lock to simulate
         #[arg(long, value_enum, default_value = "both")]
         lock: Lock,
     },
-    /// Print the hosts whose kernel holds the VIP on a real interface, one per line; exit status 1 when none does
+    /// Print the hosts that have the VIP on an interface other than lo, one per line; exits 1 if
+    /// none
     Holder {
         #[arg(default_value_t = VIP)]
         address: Ipv4Addr,
     },
-    /// Sample who holds the VIP and who answers ARP for it
+    /// Sample which hosts have the VIP and which answer ARP for it
     ///
-    /// Prints one line, in the end or at SIGTERM: holders_max=N arp_macs_max=N arp_twice=N samples=N changes=N unheld_ms=N last=HOST arp=HOST:N,…
-    /// holders_max: most of them that had the address in their kernel at one sample. arp_macs_max: most MACs that answered one
-    /// question of the client. arp_twice: questions that two or more answered.
+    /// Prints one line at the end or on SIGTERM: holders_max=N arp_macs_max=N arp_twice=N samples=N
+    /// changes=N unheld_ms=N last=HOST arp=HOST:N,…
+    ///
+    /// holders_max is the most hosts that had the address in one sample. arp_macs_max is the most
+    /// MACs that answered one ARP request. arp_twice counts requests with two or more answers.
     #[command(after_help = "Example:\n  watch-holders --every 5 --for 20 &\n  cut d1; sleep 10; heal; wait")]
     WatchHolders {
         #[arg(default_value_t = VIP)]
         address: Ipv4Addr,
-        /// Whose kernels to look at, instead of both directors'
+        /// Hosts to sample [default: both directors]
         #[arg(long, value_name = "HOST,…", value_delimiter = ',')]
         hosts: Vec<Host>,
-        /// From one sample to the next, in milliseconds
+        /// Sampling interval in milliseconds
         #[arg(long, value_name = "MS", default_value = "5", value_parser = millis)]
         every: Duration,
         #[arg(long = "for", value_name = "SECONDS", value_parser = seconds)]
         span: Duration,
-        /// From one ARP question to the next, in milliseconds
+        /// Interval between ARP requests in milliseconds
         #[arg(long, value_name = "MS", default_value = "50", value_parser = millis)]
         arp_every: Duration,
-        /// Ask no ARP questions
+        /// Send no ARP requests
         #[arg(long)]
         no_arp: bool,
-        /// One line "MS HOLDERS" for each change
+        /// Write a line "MS HOLDERS" for each change
         #[arg(long, value_name = "FILE")]
         log: Option<PathBuf>,
     },
-    /// See how long this machine's processors stood still, in real time
+    /// Measure pauses of this machine's CPUs, in real time
     ///
-    /// A real-time thread on each of them looks at the clock every millisecond. Prints one line, in the end or at SIGTERM:
-    /// still_ms_max=N still_over_25_ms=N samples=N real_time=yes|no
+    /// A real-time thread on each CPU reads the clock every millisecond. Prints one line at the end
+    /// or on SIGTERM: still_ms_max=N still_over_25_ms=N samples=N real_time=yes|no
     WatchClock {
         #[arg(long = "for", value_name = "SECONDS", value_parser = seconds)]
         span: Duration,
     },
-    /// Wait until directors send to a server, or with --out until they do not, as their kernels have it
+    /// Wait until a server is in rotation in the directors' kernels
     ///
-    /// Prints waited_ms=N for each director, in the order in which they came to it. Exit status 1 when one did not in time.
+    /// Prints waited_ms=N for each director as it gets there. Exits 1 on timeout.
     #[command(after_help = "Example:\n  crash-web r1; wait-pool r1 d1 d2 --out --within 5")]
     WaitPool {
         server: Host,
         #[arg(required = true)]
         directors: Vec<Host>,
-        /// Until they do not
+        /// Wait until it is out of rotation instead
         #[arg(long)]
         out: bool,
         #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = seconds)]
         within: Duration,
     },
-    /// Send requests on schedule and print what became of them
+    /// Send requests at a fixed rate and print the results
     #[command(subcommand)]
     Probe(ProbeKind),
     #[command(flatten)]
     Attack(Attack),
-    /// Form a cluster as the lab does at its start (start agents, init, join, apply), and wait for the kernels to show it
+    /// Form a cluster (start agents, init, join, apply) and wait until the kernels are programmed
     FormCluster {
         #[arg(default_value = paths::CLUSTER)]
         file: PathBuf,
-        /// Of these hosts only, the first of them its founder
+        /// Use only these hosts; the first runs `init`
         #[arg(long, value_name = "HOST,…", value_delimiter = ',')]
         hosts: Vec<Host>,
     },
-    /// A web server that answers GET with NAME and echoes everything else
+    /// Run a web server that answers GET with NAME and echoes everything else
     Web {
         name: String,
         #[arg(required = true)]
@@ -250,10 +254,13 @@ pub enum Verb {
 
 #[derive(Subcommand)]
 pub enum ProbeKind {
-    /// HTTP requests, each on a new connection, started on schedule whatever became of the last
+    /// Send HTTP requests at a fixed rate, each on a new connection
     ///
-    /// Prints one line, in the end or at SIGTERM: sent=N ok=N failed=N outage_ms=N outage_at_ms=N servers=r1:N,r2:N,…
-    /// ok: answered with status 200 in time. outage_ms: longest time without an answer, from start to end of the probe.
+    /// Prints one line at the end or on SIGTERM: sent=N ok=N failed=N outage_ms=N outage_at_ms=N
+    /// servers=r1:N,r2:N,…
+    ///
+    /// ok counts responses with status 200 within the timeout. outage_ms is the longest time
+    /// without one.
     #[command(
         after_help = "Example:\n  on c probe http http://$VIP/ --every 5 --for 10\n\nLines of the log: START_MS TOOK_MS ok|timeout|refused|reset|unreachable|closed|status|error SERVER"
     )]
@@ -263,27 +270,29 @@ pub enum ProbeKind {
         #[command(flatten)]
         plan: Schedule,
     },
-    /// Messages on one long-lived echo connection, or on thousands
+    /// Send messages on one long-lived echo connection, or on thousands
     ///
-    /// Prints one line: sent=N echoed=N stall_ms=N end=alive|reset|timeout
-    /// stall_ms: longest time without an echo.
+    /// Prints one line: sent=N echoed=N stall_ms=N end=alive|reset|timeout. stall_ms is the longest
+    /// time without an echo.
     ///
-    /// With --connections, in the end or at SIGTERM: connections=N alive=N reset=N closed=N unanswered=N sent=N echoed=N stall_ms=N
-    /// stall_ms: longest time from a message to its echo.
+    /// With --connections it prints, at the end or on SIGTERM: connections=N alive=N reset=N
+    /// closed=N unanswered=N sent=N echoed=N stall_ms=N. stall_ms is then the longest time from a
+    /// message to its echo.
     #[command(after_help = "Example:\n  on c probe tcp $VIP:80 --every 10 --for 20")]
     Tcp {
         /// IP:PORT
         target: TcpTarget,
         #[command(flatten)]
         plan: Schedule,
-        /// Open so many, 2000 a second; --every is for each of them, --log tells of those that were lost
+        /// Open N connections, 2000 a second; --every applies to each, and --log lists the lost
+        /// ones
         #[arg(long, value_name = "N")]
         connections: Option<u32>,
-        /// Open them from these addresses in turn: each has 28,000 ports
+        /// Use these source addresses in turn; each has about 28,000 ports
         #[arg(long, value_name = "IP,…", value_delimiter = ',', requires = "connections")]
         from: Vec<IpAddr>,
     },
-    /// Empty UDP datagrams of many flows, from addresses in 10.1.0.0/16, to several targets in turn
+    /// Send empty UDP datagrams of many flows, from 10.1.0.0/16, to several targets in turn
     ///
     /// Prints one line for each round, with each target's median time per datagram: ns=N,N,…
     Flows {
@@ -305,15 +314,15 @@ pub enum ProbeKind {
 
 #[derive(clap::Args)]
 pub struct Schedule {
-    /// From one start to the next, in milliseconds
+    /// Interval between requests in milliseconds
     #[arg(long, value_name = "MS", value_parser = millis)]
     every: Duration,
     #[arg(long = "for", value_name = "SECONDS", value_parser = seconds)]
     span: Duration,
-    /// How long to wait for an answer, in milliseconds
+    /// Response timeout in milliseconds
     #[arg(long, value_name = "MS", default_value = "1000", value_parser = millis)]
     timeout: Duration,
-    /// One line for each request
+    /// Write one line for each request
     #[arg(long, value_name = "FILE")]
     log: Option<PathBuf>,
 }
@@ -324,10 +333,11 @@ impl From<Schedule> for probe::Plan {
     }
 }
 
-/// What `scripts/lab` calls once everything is built.
+/// Arguments with which `scripts/lab` starts a lab.
 #[derive(clap::Args)]
 pub struct HostRun {
-    /// The guest kernel, or "none" for the host's own: never left out, because what a script does then happens on this machine
+    /// The guest kernel, or "none" for the host's; required, so that nothing runs on the host
+    /// kernel by accident
     #[arg(long)]
     pub kernel: PathBuf,
     #[arg(long)]
@@ -342,7 +352,7 @@ pub struct HostRun {
     pub agent: Option<PathBuf>,
     #[arg(long)]
     pub keep: bool,
-    /// SCRIPT… are scripts, not one with its arguments: each one runs as if it were the only one; the limit is for each
+    /// Treat SCRIPT… as separate scripts, each with a fresh lab and its own timeout
     #[arg(long)]
     pub each: bool,
     #[arg(long)]

@@ -1,4 +1,4 @@
-//! Asking the LAN who has an address, from the client's interface, as any machine there would.
+//! Sends ARP requests from the client's interface and counts the replies.
 
 use super::hosts::{Host, mac_text};
 use super::namespaces;
@@ -10,18 +10,18 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
 const ETH_P_ARP: u16 = 0x0806;
 const REPLY: [u8; 2] = [0, 2];
 
-/// Asks again and again, and counts who answers.
+/// Repeatedly resolves one address and counts the MACs that reply.
 #[derive(Debug)]
 pub struct Asker {
     socket: OwnedFd,
     target: Ipv4Addr,
-    /// Who answered the question that is open.
+    /// MACs that replied to the current request.
     round: BTreeSet<[u8; 6]>,
-    /// Most MACs that answered one question.
+    /// Most MACs that replied to one request.
     pub most: usize,
-    /// Questions that two MACs or more answered.
+    /// Requests that got replies from two or more MACs.
     pub twice: u64,
-    /// Answers by MAC.
+    /// Reply counts by MAC.
     pub answers: BTreeMap<[u8; 6], usize>,
 }
 
@@ -32,7 +32,7 @@ impl Asker {
         Ok(Self { socket, target, round: BTreeSet::new(), most: 0, twice: 0, answers: BTreeMap::new() })
     }
 
-    /// Closes the last round and asks anew, by broadcast.
+    /// Ends the current round and broadcasts a new request.
     pub fn ask(&mut self) -> Result<()> {
         self.hear();
         self.round.clear();
@@ -41,7 +41,7 @@ impl Asker {
         Ok(())
     }
 
-    /// Takes in what has come.
+    /// Reads all pending replies.
     pub fn hear(&mut self) {
         let mut frame = [0u8; 128];
         while let Ok(length) = rustix::io::read(&self.socket, &mut frame) {
@@ -54,7 +54,7 @@ impl Asker {
         }
     }
 
-    /// `d1:12,d2:3`: answers by host, or by MAC where it is nobody's.
+    /// Reply counts by host, such as `d1:12,d2:3`. Unknown senders are shown by MAC.
     pub fn summary(&self) -> String {
         let counts: Vec<String> = self
             .answers
@@ -75,12 +75,12 @@ impl AsFd for Asker {
 
 fn packet_socket() -> Result<OwnedFd> {
     let kind = libc::SOCK_RAW | libc::SOCK_NONBLOCK | libc::SOCK_CLOEXEC;
-    // SAFETY: a plain system call; the descriptor it returns is ours alone.
+    // SAFETY: a plain system call that returns a new descriptor.
     let fd = unsafe { libc::socket(libc::AF_PACKET, kind, i32::from(ETH_P_ARP.to_be())) };
     if fd < 0 {
         return Err(std::io::Error::last_os_error()).context("open a packet socket");
     }
-    // SAFETY: just created and owned by nobody else.
+    // SAFETY: the descriptor was just created and has no other owner.
     let socket = unsafe { OwnedFd::from_raw_fd(fd) };
     // SAFETY: sockaddr_ll is plain data, for which zeroes are valid; the pointer and length describe it.
     let bound = unsafe {
@@ -96,7 +96,7 @@ fn packet_socket() -> Result<OwnedFd> {
     Ok(socket)
 }
 
-/// "Who has `target`?", broadcast by the client.
+/// Builds the client's broadcast ARP request for `target`.
 fn question(target: Ipv4Addr) -> Vec<u8> {
     let client = Host::client();
     let mut frame = vec![0xff; 6];
@@ -111,8 +111,9 @@ fn question(target: Ipv4Addr) -> Vec<u8> {
     frame
 }
 
-/// The MAC that answers the client for `target`, if that is what the frame does; its own word, not the frame's source. An announcement answers nobody: after a move
-/// it may come between an answer of the former holder and the next question.
+/// Returns the sender MAC from the ARP payload, if the frame is a reply to the client for `target`.
+/// Announcements are ignored: after a move, one may arrive in the same round as the old holder's
+/// reply.
 fn answer(frame: &[u8], target: Ipv4Addr) -> Option<[u8; 6]> {
     let arp = frame.get(14..42)?;
     let is_to_client = arp[24..28] == Host::client().address().octets();
@@ -125,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_reply_for_the_address_asked_about_is_an_answer() {
+    fn only_replies_for_the_target_count() {
         let vip = Ipv4Addr::new(10, 0, 0, 100);
         let d1 = Host::founder();
         let mut frame = question(vip);

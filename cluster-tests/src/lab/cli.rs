@@ -1,4 +1,5 @@
-//! Carries out the verbs: each under its own name inside the lab, and below `lvs-lab` anywhere.
+//! Dispatches the lab's commands, invoked by their own names inside the lab or as `lvs-lab`
+//! subcommands.
 
 use super::args::{ByName, Direct, HostRun, ProbeKind, Verb};
 use super::daemons::{self, AgentPids};
@@ -22,7 +23,7 @@ pub fn verbs() -> Vec<String> {
     Direct::command().get_subcommands().filter(|verb| !verb.is_hide_set()).map(|verb| verb.get_name().to_owned()).collect()
 }
 
-/// Parses and carries out one verb.
+/// Parses and runs one command.
 pub fn main() -> ExitCode {
     if std::process::id() == 1
         && let Some(folder) = std::env::var_os("LVS_LAB_JOB")
@@ -47,7 +48,8 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// Our `cut A B` stands before `cut -d: -f1` of coreutils in `$PATH`; whoever means that one gets it.
+/// The lab's `cut A B` shadows coreutils' `cut` in `$PATH`. Executes the latter if the arguments
+/// are meant for it.
 fn coreutils_cut() -> Option<std::io::Error> {
     let args: Vec<OsString> = std::env::args_os().skip(1).collect();
     let first = args.first()?.to_str()?;
@@ -83,12 +85,12 @@ fn carry_out(verb: Verb) -> Result<i32> {
     Ok(0)
 }
 
-/// To the root namespaces of the lab, and there to where the caller stood.
+/// Enters the lab's root namespaces, keeping the working directory.
 pub fn enter_lab() -> Result<()> {
     let cwd = std::env::current_dir().unwrap_or_else(|_| PathBuf::from("/"));
-    namespaces::enter_root().context("this verb works inside the lab only (scripts/lab run SCRIPT)")?;
+    namespaces::enter_root().context("this command works only inside the lab (scripts/lab run SCRIPT)")?;
     if !Path::new(paths::ROOT).join("bin/lvs-lab").exists() {
-        bail!("this verb works inside the lab only (scripts/lab run SCRIPT)");
+        bail!("this command works only inside the lab (scripts/lab run SCRIPT)");
     }
     let _ = std::env::set_current_dir(cwd);
     Ok(())

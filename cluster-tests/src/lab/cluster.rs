@@ -1,4 +1,5 @@
-//! Forming the cluster: agents up, `init`, `join`, `apply`, and then waiting until the kernels show it.
+//! Forms the cluster: starts the agents, runs `init`, `join` and `apply`, and waits for the
+//! kernels.
 
 use super::daemons;
 use super::holders;
@@ -16,18 +17,18 @@ use std::time::Duration;
 /// The demo's cluster file.
 pub const DEFAULT: &str = include_str!("../../cluster.toml");
 
-/// How long an agent may take to answer its first command.
+/// Timeout for a new agent to answer a command.
 const AGENT_LIMIT: Duration = Duration::from_secs(10);
-/// How long the rules may take to reach every kernel, and the servers to be found alive.
+/// Timeout for the configuration to reach every kernel and for the servers to come up.
 const RULES_LIMIT: Duration = Duration::from_secs(30);
 
-/// How many nodes may join with the token that `init` prints.
+/// Number of uses of the token that `init` prints.
 const INIT_TOKEN_USES: usize = 16;
 
-/// How long it may take until all voters vote.
+/// Timeout for the voter set to reach its final size.
 const VOTERS_LIMIT: Duration = Duration::from_secs(30);
 
-/// What a cluster file asks for, as far as it can be seen in the kernels.
+/// The kernel state that a cluster file should produce.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Wanted {
     vips: Vec<Ipv4Addr>,
@@ -35,10 +36,11 @@ pub struct Wanted {
 }
 
 impl Wanted {
-    /// Reads a cluster file loosely: judging it is the agent's business. What is not IPv4 is left out.
+    /// Parses a cluster file leniently, since validation is the agent's job. Ignores everything but
+    /// IPv4.
     pub fn read(path: &Path) -> Result<Self> {
         let text = std::fs::read_to_string(path).with_context(|| format!("read {}", path.display()))?;
-        Self::parse(&text).with_context(|| format!("understand {}", path.display()))
+        Self::parse(&text).with_context(|| format!("parse {}", path.display()))
     }
 
     fn parse(text: &str) -> Result<Self> {
@@ -84,7 +86,8 @@ impl Wanted {
         Ok(wanted)
     }
 
-    /// What the kernels lack, in words: (without this there is no cluster, servers that are not in).
+    /// Describes what the kernels lack: first the fatal differences, then the servers that are out
+    /// of rotation.
     fn missing(&self, members: &[Host]) -> Result<(String, String)> {
         let (mut hard, mut soft) = (String::new(), String::new());
         for &vip in &self.vips {
@@ -104,7 +107,7 @@ impl Wanted {
                 for (server, weight) in &service.servers {
                     let in_place = seen.servers.iter().any(|(address, weight)| address == server && *weight > 0);
                     if *weight > 0 && !in_place {
-                        writeln!(soft, "  {director} sends nothing to {server} for {}", service.address)?;
+                        writeln!(soft, "  {director} does not have {server} in rotation for {}", service.address)?;
                     }
                 }
             }
@@ -112,7 +115,8 @@ impl Wanted {
         Ok((hard, soft))
     }
 
-    /// Waits until the kernels show the file. `strict` also wants every server in.
+    /// Waits until the kernels match the file. With `strict`, every server must also be in
+    /// rotation.
     pub fn wait(&self, members: &[Host], strict: bool) -> Result<()> {
         let mut last = (String::new(), String::new());
         let mut failure = None;
@@ -131,16 +135,17 @@ impl Wanted {
         }
         let (hard, soft) = last;
         if !hard.is_empty() || (strict && !soft.is_empty()) {
-            bail!("{RULES_LIMIT:?} after the cluster file was applied the kernels still lack:\n{hard}{soft}");
+            bail!("the kernels do not match the cluster file after {RULES_LIMIT:?}:\n{hard}{soft}");
         }
         if !soft.is_empty() {
-            report::note(format!("lab: servers that are not in (the cluster file may mean it so):\n{}", soft.trim_end()));
+            report::note(format!("lab: servers out of rotation (possibly intended):\n{}", soft.trim_end()));
         }
         Ok(())
     }
 }
 
-/// Runs `lvs-agent args…` on a host, again until it succeeds: a daemon that has just been started opens its socket soon. What it printed.
+/// Runs `lvs-agent` on a host and returns its output. Retries on failure, because a new agent takes
+/// a moment to open its socket.
 fn agent(host: Host, args: &[&str]) -> Result<Vec<u8>> {
     let (mut said, mut printed) = (String::new(), Vec::new());
     let done = ticks::poll(AGENT_LIMIT, Duration::from_millis(100), || {
@@ -162,24 +167,25 @@ fn agent(host: Host, args: &[&str]) -> Result<Vec<u8>> {
         }
     });
     if !done {
-        // A token is a secret, even here: it would stand in the logs of every failed run.
+        // Redact the token, which would otherwise appear in the log of every failed run.
         let shown: Vec<&str> = args.iter().map(|&arg| if arg.starts_with("lvs1_") { "TOKEN" } else { arg }).collect();
-        bail!("on {host}: lvs-agent {} does not succeed within {AGENT_LIMIT:?}; last answer: {said}", shown.join(" "));
+        bail!("on {host}: lvs-agent {} still fails after {AGENT_LIMIT:?}; last error: {said}", shown.join(" "));
     }
     Ok(printed)
 }
 
-/// The token in what `init --json` or `token create --json` printed.
+/// Extracts the token from the output of `init --json` or `token create --json`.
 fn token(printed: &[u8]) -> Result<String> {
-    let said: serde_json::Value = serde_json::from_slice(printed).context("what the agent printed is no JSON")?;
+    let said: serde_json::Value = serde_json::from_slice(printed).context("the agent's output is not JSON")?;
     let token = said["token"]["token"].as_str().or_else(|| said["token"].as_str());
     token.map(str::to_owned).context("the agent printed no token")
 }
 
-/// Forms a cluster from hosts whose agents have never run, the first of them its founder; applies `file`, and waits until it serves.
+/// Forms a cluster from fresh hosts, with `init` on the first. Applies `file` and waits until it
+/// serves.
 pub fn form(file: &Path, members: &[Host], strict: bool) -> Result<()> {
     let wanted = Wanted::read(file)?;
-    let [founder, others @ ..] = members else { bail!("a cluster of which hosts?") };
+    let [founder, others @ ..] = members else { bail!("no hosts given") };
     marks::set(&Mark::Form);
     members.iter().copied().try_for_each(daemons::start_agent)?;
     let mut token = token(&agent(*founder, &["init", "--json"])?)?;
@@ -196,14 +202,14 @@ pub fn form(file: &Path, members: &[Host], strict: bool) -> Result<()> {
     Ok(())
 }
 
-/// Waits until a cluster whose agents have just been started is as a new one is: it serves, and all vote who will.
+/// Waits until a freshly started cluster serves and has all its voters.
 pub fn comes_back(wanted: &Wanted, members: &[Host], strict: bool) -> Result<()> {
     wanted.wait(members, strict)?;
     all_vote(members)
 }
 
-/// Waits until there are as many voters as there will be: before that the loss of one machine may cost the majority. Voters are added
-/// one by one.
+/// Waits for the final number of voters. They are added one by one, and until then a single failure
+/// may cost the quorum.
 fn all_vote(members: &[Host]) -> Result<()> {
     let (mut voters, mut wanted) = (0, 1);
     let done = ticks::poll(VOTERS_LIMIT, Duration::from_millis(250), || {
@@ -212,22 +218,23 @@ fn all_vote(members: &[Host]) -> Result<()> {
         wanted = voters_among(members.len(), core);
         voters == wanted
     });
-    if done { Ok(()) } else { bail!("{VOTERS_LIMIT:?} after the cluster served, {voters} of {wanted} voters vote") }
+    if done { Ok(()) } else { bail!("only {voters} of {wanted} voters after {VOTERS_LIMIT:?}") }
 }
 
-/// An odd number of the nodes votes, at most five, and at most three if `core`, the number of
-/// directors and witnesses, is two.
+/// The expected number of voters: odd, at most five, and at most three if `core` (the number of
+/// directors and witnesses) is two.
 fn voters_among(nodes: usize, core: usize) -> usize {
     let odd = if nodes.is_multiple_of(2) { nodes.saturating_sub(1) } else { nodes };
     odd.min(if core == 2 { 3 } else { 5 })
 }
 
-/// The number of voters, and of directors and witnesses; 0 of those from a version that ignores roles.
+/// Returns the number of voters, and of directors and witnesses. The latter is 0 for a version
+/// whose voter selection ignores roles.
 fn voters_of(host: Host) -> Result<(usize, usize)> {
     let output = daemons::command_on(host, "lvs-agent")?.args(["status", "--json"]).stdin(Stdio::null()).output()?;
     let status: serde_json::Value = serde_json::from_slice(&output.stdout)?;
     let cluster = &status["cluster"];
-    // An agent that has just come back may have voters on its disk that it has not heard yet.
+    // A restarted agent may list voters from its disk that it has not reached yet.
     let all_heard = status["nodes"].as_array().is_some_and(|nodes| nodes.iter().all(|node| node["reachable"] == true));
     let voters = cluster["voters"].as_array().filter(|_| cluster["quorum"] == true && all_heard);
     let is_core = |node: &&serde_json::Value| {
@@ -242,7 +249,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_lab_s_own_cluster_file_asks_for_one_vip_and_three_servers() {
+    fn default_file_has_one_vip_and_three_servers() {
         let wanted = Wanted::parse(DEFAULT).unwrap();
         assert_eq!(wanted.vips, [super::super::hosts::VIP]);
         let [service] = wanted.services.as_slice() else { panic!("one service: {wanted:?}") };
@@ -251,20 +258,20 @@ mod tests {
     }
 
     #[test]
-    fn an_odd_number_votes_and_never_more_than_five() {
+    fn voter_count_is_odd_and_at_most_five() {
         assert_eq!([1, 2, 3, 4, 5, 6, 30].map(|nodes| voters_among(nodes, 1)), [1, 1, 3, 3, 5, 5, 5]);
         assert_eq!([2, 3, 5, 30].map(|nodes| voters_among(nodes, 2)), [1, 3, 3, 3]);
     }
 
     #[test]
-    fn a_token_is_found_in_the_answer_of_init_and_of_token_create() {
+    fn token_is_parsed_from_init_and_token_create() {
         assert_eq!(token(br#"{"cluster_id":"x","token":{"token":"lvs1_a","id":"00"}}"#).unwrap(), "lvs1_a");
         assert_eq!(token(br#"{"token":"lvs1_b","id":"00"}"#).unwrap(), "lvs1_b");
         assert!(token(br#"{"token":null}"#).is_err());
     }
 
     #[test]
-    fn what_a_cluster_file_leaves_out_is_what_the_agent_takes_it_for() {
+    fn omitted_keys_use_the_agents_defaults() {
         let tcp = Wanted::parse("[[vip]]\nname='v'\naddresses=['10.0.0.101']\n[[service]]\nvip='v'\nport=80\n").unwrap();
         assert_eq!(tcp.services[0].protocol, "tcp");
         let wanted = Wanted::parse(

@@ -1,4 +1,4 @@
-//! What runs on a host: the agent and, on real servers, the web server. Starting, finding and killing them.
+//! Starts, finds and kills a host's daemons: the agent and, on real servers, the web server.
 
 use super::hosts::{Host, Role};
 use super::namespaces::{self, Room};
@@ -13,10 +13,10 @@ use std::time::Duration;
 
 /// Ports of the web server: HTTP and echo on 80, echo on 7.
 const WEB_PORTS: [&str; 2] = ["80", "7"];
-/// How long a daemon may take to show that it lives.
+/// Timeout for a daemon to become ready.
 const START_LIMIT: Duration = Duration::from_secs(5);
 
-/// Starts on a host what its boot would start.
+/// Starts the daemons that a host runs at boot.
 pub fn boot(host: Host) -> Result<()> {
     if host.role() == Role::RealServer {
         start_web(host)?;
@@ -27,7 +27,7 @@ pub fn boot(host: Host) -> Result<()> {
     Ok(())
 }
 
-/// A command that will run on the host, in a session of its own.
+/// Builds a command that runs in the host's namespaces.
 pub fn command_on(host: Host, program: &str) -> Result<Command> {
     let room = Room::open(host)?;
     let mut command = Command::new(program);
@@ -49,7 +49,7 @@ fn spawn(host: Host, program: &str, args: &[&str], log: &str) -> Result<Child> {
     command.spawn().with_context(|| format!("start {program} on {host}"))
 }
 
-/// Waits until a daemon serves, and tells from its log why it does not.
+/// Waits until a daemon is ready. On failure, the error includes the end of its log.
 fn settle(host: Host, child: &mut Child, log: &str, mut ready: impl FnMut() -> bool) -> Result<()> {
     let mut ended = None;
     let ok = ticks::poll(START_LIMIT, Duration::from_millis(2), || {
@@ -70,7 +70,7 @@ fn settle(host: Host, child: &mut Child, log: &str, mut ready: impl FnMut() -> b
             .join("\n")
     };
     match ended {
-        Some(status) => bail!("the {log} of {host} ended at once ({status}); end of {}:\n{}", path.display(), said()),
+        Some(status) => bail!("the {log} of {host} exited at once ({status}); end of {}:\n{}", path.display(), said()),
         None if !ok => {
             bail!("the {log} of {host} is not up after {START_LIMIT:?}; end of {}:\n{}", path.display(), said())
         }
@@ -81,7 +81,7 @@ fn settle(host: Host, child: &mut Child, log: &str, mut ready: impl FnMut() -> b
 fn processes(host: Host) -> Result<Vec<Process>> {
     match namespaces::inode(host) {
         Some(inode) => Ok(procs::in_namespace(inode)),
-        None => bail!("{host} is powered off (power-on {host} brings it back)"),
+        None => bail!("{host} is powered off (run `power-on {host}`)"),
     }
 }
 
@@ -92,10 +92,10 @@ fn web_servers(host: Host) -> Result<Vec<Process>> {
 /// Starts the web server and returns once it listens.
 pub fn start_web(host: Host) -> Result<()> {
     if host.role() != Role::RealServer {
-        bail!("{host} has no web server; the real servers (r1, …) have one");
+        bail!("{host} has no web server; only the real servers (r1, …) do");
     }
     if !web_servers(host)?.is_empty() {
-        bail!("the web server of {host} runs already");
+        bail!("the web server of {host} is already running");
     }
     let [http, echo] = WEB_PORTS;
     let mut child = spawn(host, &format!("{}/web", paths::BIN), &[host.name(), http, echo], "web")?;
@@ -131,7 +131,7 @@ fn wait_gone(host: Host, what: &str, limit: Duration, list: impl Fn(Host) -> Res
     });
     if !gone {
         let pids: Vec<String> = left.iter().map(|process| process.pid.to_string()).collect();
-        bail!("the {what} of {host} is still there after {limit:?}: pid {}", pids.join(" "));
+        bail!("the {what} of {host} is still running after {limit:?}: pid {}", pids.join(" "));
     }
     Ok(())
 }
@@ -141,9 +141,9 @@ fn wait_gone(host: Host, what: &str, limit: Duration, list: impl Fn(Host) -> Res
 pub struct AgentPids {
     /// `lvs-agent run` itself.
     pub guards: Vec<i32>,
-    /// Its children, but for the script runner.
+    /// Its children, except the script runner.
     pub workers: Vec<i32>,
-    /// That one.
+    /// The script runner.
     pub runners: Vec<i32>,
 }
 
@@ -163,7 +163,7 @@ impl AgentPids {
         Self { guards, workers: pids(workers), runners: pids(runners) }
     }
 
-    /// Guard and worker processes of a host; a worker whose guard has died counts as long as it lives.
+    /// Finds the agent's processes on a host.
     pub fn of(host: Host) -> Result<Self> {
         Ok(Self::sort_out(&processes(host)?))
     }
@@ -177,19 +177,20 @@ fn daemons(host: Host) -> Result<Vec<Process>> {
     Ok(all.into_iter().filter(|process| ours.contains(&process.pid) || orphan(process)).collect())
 }
 
-/// Starts `lvs-agent run` and marks it for every later boot of the host.
+/// Starts `lvs-agent run`, and enables it for later boots of the host.
 pub fn start_agent(host: Host) -> Result<()> {
     if host.role() == Role::Client {
         bail!("{host} is the client and runs no agent");
     }
     if !AgentPids::of(host)?.guards.is_empty() {
-        bail!("the agent of {host} runs already");
+        bail!("the agent of {host} is already running");
     }
     std::fs::write(disk::enabled(host), "")?;
     spawn(host, "lvs-agent", &["run"], "agent").map(drop)
 }
 
-/// Ends the agent with a signal and waits until guard and worker are gone. SIGKILL goes to all.
+/// Signals the guard and waits until guard and worker have exited. SIGKILL goes to all of the
+/// agent's processes.
 pub fn stop_agent(host: Host, how: Signal, limit: Duration) -> Result<()> {
     let AgentPids { guards, workers, runners } = AgentPids::of(host)?;
     if guards.is_empty() {
@@ -211,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn the_guard_is_told_from_its_worker_and_from_a_command() {
+    fn guard_worker_and_cli_are_distinguished() {
         let seen = [
             process(10, 1, &["lvs-agent", "run"]),
             process(11, 10, &["/usr/bin/lvs-agent", "run", "--worker"]),

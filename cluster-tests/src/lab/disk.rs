@@ -1,4 +1,4 @@
-//! The disk of a host: what survives its power, and the node configuration written to it.
+//! A host's disk, which survives power loss, and the agent.toml on it.
 
 use super::hosts::{Host, Role};
 use super::paths;
@@ -10,13 +10,13 @@ use std::path::{Path, PathBuf};
 /// Small on purpose, so that a script can fill it.
 const SIZE_MB: u32 = 64;
 
-/// Says in how many zones the hosts stand, one after the other.
+/// Environment variable with the number of zones, to which hosts are assigned round robin.
 pub const ZONES: &str = "LVS_LAB_ZONES";
 
 /// Mount points of the agent on every host.
 pub const MOUNT_POINTS: [&str; 3] = ["/etc/lvs-agent", "/var/lib/lvs-agent", "/run/lvs-agent"];
 
-/// What is mounted where on a host: (folder of the lab, path the host sees).
+/// A host's bind mounts, as (lab directory, path on the host).
 pub fn bindings(host: Host) -> [(PathBuf, &'static str); 3] {
     let disk = paths::disk(host);
     [(disk.join("etc"), MOUNT_POINTS[0]), (disk.join("var"), MOUNT_POINTS[1]), (paths::runtime(host), MOUNT_POINTS[2])]
@@ -38,7 +38,7 @@ pub fn create(host: Host) -> Result<()> {
     Ok(())
 }
 
-/// Empties what does not survive the power.
+/// Clears the runtime directory, which does not survive power loss.
 pub fn forget_runtime(host: Host) -> Result<()> {
     let runtime = paths::runtime(host);
     std::fs::remove_dir_all(&runtime).with_context(|| format!("empty {}", runtime.display()))?;
@@ -46,7 +46,7 @@ pub fn forget_runtime(host: Host) -> Result<()> {
     Ok(())
 }
 
-/// The file that says the agent starts at boot; `start-agent` leaves it behind, as enabling a unit would.
+/// Marker file that makes the agent start at boot, like an enabled unit. `start-agent` creates it.
 pub fn enabled(host: Host) -> PathBuf {
     paths::disk(host).join("agent-enabled")
 }
@@ -67,12 +67,12 @@ pub fn node_config(host: Host) -> Option<String> {
     ))
 }
 
-/// The line that says in which of so many zones a host stands; none where there are no zones.
+/// The host's `zone` line for agent.toml, or an empty string without zones.
 fn zone(host: Host, zones: usize) -> String {
     host.index().checked_rem(zones).map_or_else(String::new, |zone| format!("zone = \"z{}\"\n", zone + 1))
 }
 
-/// Makes the mount points on the lab's own root, where it can be written to.
+/// Creates the mount points on the lab's writable root.
 pub fn create_mount_points() -> Result<()> {
     for point in MOUNT_POINTS {
         if !Path::new(point).is_dir() {
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_client_has_no_node_configuration_and_the_others_have_their_own() {
+    fn only_nodes_get_an_agent_toml() {
         assert_eq!(node_config(Host::client()), None);
         let r2: Host = "r2".parse().unwrap();
         assert_eq!(
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn hosts_are_dealt_out_to_the_zones_in_turn() {
+    fn zones_are_assigned_round_robin() {
         let zones: Vec<String> = ["d1", "d2", "r1", "r2"].iter().map(|name| zone(name.parse().unwrap(), 3)).collect();
         assert_eq!(zones, ["zone = \"z2\"\n", "zone = \"z3\"\n", "zone = \"z1\"\n", "zone = \"z2\"\n"]);
         assert_eq!(zone(Host::founder(), 0), "");

@@ -1,7 +1,9 @@
-//! Several scripts in one boot: each finds the lab as the first one would have found it, with output, logs and status of its own.
+//! Runs several scripts in one boot, each with a fresh lab and its own output, logs and status.
 //!
-//! The disks are kept as they are once the cluster serves and all hosts have lost their power. Before each script all that runs is killed,
-//! the hosts get those disks back, and the cluster comes up from them, in less time than it takes to boot and to form it.
+//! Once the cluster serves, all hosts are powered off and their disks are saved. Before each script
+//! all processes are killed and the cluster restarts from those disks. That is faster than booting
+//! and forming it again, and unlike reusing a running cluster it keeps one script's failure from
+//! affecting the next.
 
 use super::cluster::{self, Wanted};
 use super::hosts::Host;
@@ -12,22 +14,23 @@ use anyhow::{Context, Result, bail};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-/// What a script writes, in its own folder.
+/// Name of a script's output file, in its own directory.
 const OUTPUT: &str = "output";
 
-/// Where the disks are kept.
+/// Directory of the saved disks.
 fn saved() -> PathBuf {
     Path::new(paths::ROOT).join("saved")
 }
 
-/// Runs every script of the order; 0 if all of them ended so. What each one says, and its status, is in `$LVS_LAB_OUT/NAME/`.
+/// Runs every script of the job and returns the highest exit status. Each script's output and
+/// status go to `$LVS_LAB_OUT/NAME/`.
 pub fn run(mut order: Job, job_folder: &Path) -> Result<i32> {
     let Some(out) = order.env.get("LVS_LAB_OUT").map(PathBuf::from) else {
-        bail!("$LVS_LAB_OUT must name a folder for the scripts' output")
+        bail!("$LVS_LAB_OUT must name a directory for the scripts' output")
     };
     let mut worst = 0;
     for (at, script) in order.script.clone().iter().enumerate() {
-        let name = script.file_stem().and_then(|name| name.to_str()).context("a script has a name")?;
+        let name = script.file_stem().and_then(|name| name.to_str()).context("the script path has no file name")?;
         let folder = out.join(name);
         marks::set(&Mark::Begin(name.to_owned()));
         order.env.insert("LVS_LAB_OUT".into(), folder.to_string_lossy().into_owned());
@@ -40,7 +43,7 @@ pub fn run(mut order: Job, job_folder: &Path) -> Result<i32> {
         if let Err(error) = &ready {
             report::note(format!("lab: {name}: the lab could not be set up: {error:#}"));
         }
-        // Now that the caller's folder is mounted, where the guest has to.
+        // Create it only now, because in a guest the setup mounts the caller's directory.
         std::fs::create_dir_all(&folder).with_context(|| format!("create {}", folder.display()))?;
         let output = File::options().create(true).append(true).open(folder.join(OUTPUT)).context("open the script's output")?;
         let status = match ready {
@@ -50,14 +53,14 @@ pub fn run(mut order: Job, job_folder: &Path) -> Result<i32> {
         std::fs::write(folder.join(job::STATUS), status.to_string()).context("write the script's status")?;
         worst = worst.max(status);
         if status == init::SETUP_FAILED {
-            // Whatever is in the way is in the way of the next one too.
+            // The next script's setup would fail too.
             break;
         }
     }
     Ok(worst)
 }
 
-/// Before the first script: the lab, and its disks set aside for those that follow. The first one starts from them too.
+/// Sets up the lab and saves its disks. The first script also starts from the saved state.
 fn first(order: &Job, job_folder: &Path) -> Result<()> {
     init::set_up(order, job_folder)?;
     if order.script.len() == 1 {
@@ -68,12 +71,12 @@ fn first(order: &Job, job_folder: &Path) -> Result<()> {
     power_on_all(order, job_folder)
 }
 
-/// Before each other script.
+/// Resets the lab for the next script.
 fn again(order: &Job, job_folder: &Path) -> Result<()> {
     kill_all()?;
     power_off_all()?;
     match std::fs::remove_file(paths::FAULTS) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error).context("forget the faults"),
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error).context("remove the faults file"),
         _ => {}
     }
     for host in Host::all() {
@@ -87,12 +90,13 @@ fn disks() -> PathBuf {
     Path::new(paths::ROOT).join("disk")
 }
 
-/// Kills what the last script has left running, daemons and all. Process 1 is spared, and it alone may do this.
+/// Kills every process except the caller, which must be PID 1.
 fn kill_all() -> Result<()> {
     if std::process::id() != 1 {
-        bail!("only process 1 of a lab may end all that runs in it");
+        bail!("only PID 1 of a lab may kill all its processes");
     }
-    // SAFETY: a plain system call; of process 1 it reaches what is in its own process namespace, without process 1.
+    // SAFETY: a plain system call. From PID 1 it reaches the other processes of its PID namespace
+    // only.
     unsafe { libc::kill(-1, libc::SIGKILL) };
     init::reap_all()
 }
@@ -110,7 +114,7 @@ fn power_on_all(order: &Job, job_folder: &Path) -> Result<()> {
     marks::set(&Mark::Form);
     let members: Vec<Host> = Host::nodes().collect();
     cluster::comes_back(&Wanted::read(&file)?, &members, order.default_cluster)
-        .context("the cluster does not come back from its disks")?;
+        .context("the cluster does not restart from its saved disks")?;
     marks::set(&Mark::Formed);
     Ok(())
 }

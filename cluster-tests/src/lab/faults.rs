@@ -1,8 +1,9 @@
-//! Faults of the network: cuts, loss and delay, kept in a file so that they outlive the power of a host.
+//! Network faults: cuts, loss and delay. They are stored in a file, so they survive a host's
+//! reboot.
 //!
-//! A cut from A to B is a filter on the switch's port to B that drops every frame which came in by A's port: nothing of A
-//! reaches B at any layer, whatever MAC it carries, and one direction can be cut alone. The filter hangs on interface indices,
-//! which is why ports have fixed ones. Loss and delay are a netem on each end of the host's cable.
+//! A cut from A to B is a filter on B's switch port that drops every frame from A's port. It works
+//! for any protocol and source MAC, and in one direction at a time. The filter refers to interface
+//! indices, so ports have fixed ones. Loss and delay are a netem on each end of the host's link.
 
 use super::hosts::Host;
 use super::{namespaces, paths, run};
@@ -12,26 +13,25 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 
-/// Room in a netem for what a slow cable holds back: a second of the fastest probe, many times over.
+/// netem queue length, far more than one second of the fastest probe.
 const NETEM_FRAMES: u32 = 100_000;
 
-/// Spoiled cable of one host, the same in both directions.
+/// Impairments of one host's link, the same in both directions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Cable {
-    /// Part of the frames that are lost, in percent.
+    /// Frame loss in percent.
     pub loss: f64,
-    /// Delay in milliseconds.
     pub delay_ms: f64,
-    /// How far the delay varies either way, in milliseconds.
+    /// Maximum deviation from the delay.
     pub jitter_ms: f64,
 }
 
-/// Every fault in force.
+/// All active faults.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Faults {
-    /// (from, to) by place in the table of hosts.
+    /// (from, to) as host indices.
     cuts: BTreeSet<(usize, usize)>,
-    /// By name of the host.
+    /// By host name.
     cables: BTreeMap<String, Cable>,
 }
 
@@ -59,12 +59,12 @@ fn netem(port: &str, cable: Cable) -> String {
     text
 }
 
-/// Changes the faults in force under a lock; scripts may call verbs side by side.
+/// Edits the active faults under a lock, since scripts may run commands concurrently.
 fn change<T>(edit: impl FnOnce(&mut Faults) -> Result<T>) -> Result<T> {
     let lock = File::create(format!("{}.lock", paths::FAULTS)).context("lock the faults")?;
     rustix::fs::flock(&lock, FlockOperation::LockExclusive).context("lock the faults")?;
     let mut faults = match std::fs::read(paths::FAULTS) {
-        Ok(text) => serde_json::from_slice(&text).with_context(|| format!("understand {}", paths::FAULTS))?,
+        Ok(text) => serde_json::from_slice(&text).with_context(|| format!("parse {}", paths::FAULTS))?,
         Err(_) => Faults::default(),
     };
     let done = edit(&mut faults)?;
@@ -72,7 +72,7 @@ fn change<T>(edit: impl FnOnce(&mut Faults) -> Result<T>) -> Result<T> {
     Ok(done)
 }
 
-/// Stops every frame from the first to the second host of each pair.
+/// Drops all frames from the first to the second host of each pair.
 pub fn cut(pairs: &[(Host, Host)]) -> Result<()> {
     change(|faults| {
         faults.cuts.extend(pairs.iter().map(|(from, to)| (from.index(), to.index())));
@@ -85,7 +85,7 @@ pub fn cut(pairs: &[(Host, Host)]) -> Result<()> {
     })
 }
 
-/// Changes the cable of a host; a perfect cable has no netem at all.
+/// Changes a host's link impairments. A link without any has no netem.
 pub fn spoil(host: Host, edit: impl FnOnce(&mut Cable)) -> Result<()> {
     change(|faults| {
         let cable = faults.cables.entry(host.name().to_owned()).or_default();
@@ -111,12 +111,12 @@ fn mend_cable(host: Host) -> Result<()> {
     if !namespaces::is_up(host) {
         return Ok(());
     }
-    // "force" makes tc go on where there is nothing to delete.
+    // `-force` makes tc continue if there is nothing to delete.
     run::batch("tc", &["-force"], &[format!("qdisc replace dev {} root noqueue", host.port())])?;
     run::batch("tc", &["-force", "-n", host.name()], &["qdisc replace dev eth0 root noqueue".into()])
 }
 
-/// Takes every fault away.
+/// Removes all faults.
 pub fn heal() -> Result<()> {
     change(|faults| {
         let healed = std::mem::take(faults);
@@ -132,7 +132,7 @@ pub fn heal() -> Result<()> {
     })
 }
 
-/// Puts the faults of hosts that came back onto their new cables, and forgets filters on cables that are no more.
+/// Reinstalls the faults of hosts that were powered on again.
 pub fn reapply(hosts: &[Host]) -> Result<()> {
     change(|faults| {
         let filters: Vec<String> = faults
@@ -156,7 +156,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_cut_is_a_filter_on_the_receivers_port() {
+    fn cut_is_a_filter_on_the_receivers_port() {
         let (d1, r1): (Host, Host) = ("d1".parse().unwrap(), "r1".parse().unwrap());
         assert_eq!(
             cut_filter("replace", d1, r1),

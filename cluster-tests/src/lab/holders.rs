@@ -1,4 +1,5 @@
-//! Who holds an address: asked of each host's kernel over a netlink socket that stays open in its namespace.
+//! Finds the hosts that have an address, through a netlink socket kept open in each host's
+//! namespace.
 
 use super::hosts::Host;
 use super::namespaces;
@@ -11,19 +12,20 @@ const NLMSG_ERROR: u16 = 2;
 const RTM_NEWADDR: u16 = 20;
 const RTM_GETADDR: u16 = 22;
 const IFA_LOCAL: u16 = 2;
-/// Scope of loopback addresses (`RT_SCOPE_HOST`): a VIP on `lo` of a real server is not held.
+/// Scope of loopback addresses. A VIP on a real server's `lo` does not count as held.
 const RT_SCOPE_HOST: u8 = 254;
 
-/// A host's address table, asked again and again.
+/// Polls one host's addresses.
 pub struct Watcher {
     host: Host,
-    /// The namespace the socket is in, by inode: another one means that the host has been off meanwhile.
+    /// The socket and the inode of its namespace. A different inode means that the host has
+    /// rebooted.
     life: Option<(u64, OwnedFd)>,
     buffer: Vec<u8>,
 }
 
 impl Watcher {
-    /// A watcher for one host; it need not have power.
+    /// The host may be powered off.
     pub fn new(host: Host) -> Self {
         Self { host, life: None, buffer: vec![0; 64 * 1024] }
     }
@@ -31,13 +33,13 @@ impl Watcher {
     /// True while an interface other than `lo` of the host has the address.
     pub fn has(&mut self, address: Ipv4Addr) -> Result<bool> {
         let host = self.host;
-        // A namespace that is gone holds nothing, be it gone since the last look or since a moment ago.
+        // The namespace may disappear at any moment, and then holds nothing.
         let Some(inode) = namespaces::inode(host) else {
             self.life = None;
             return Ok(false);
         };
         if self.life.as_ref().is_none_or(|(known, _)| *known != inode) {
-            let socket = namespaces::within_net_if_up(host, netlink).with_context(|| format!("ask the kernel of {host}"))?;
+            let socket = namespaces::within_net_if_up(host, netlink).with_context(|| format!("open netlink on {host}"))?;
             self.life = socket.map(|socket| (inode, socket));
         }
         match &self.life {
@@ -50,16 +52,16 @@ impl Watcher {
 }
 
 fn netlink() -> Result<OwnedFd> {
-    // SAFETY: a plain system call; the descriptor it returns is ours alone.
+    // SAFETY: a plain system call that returns a new descriptor.
     let fd = unsafe { libc::socket(libc::AF_NETLINK, libc::SOCK_RAW | libc::SOCK_CLOEXEC, libc::NETLINK_ROUTE) };
     if fd < 0 {
         return Err(std::io::Error::last_os_error()).context("open a netlink socket");
     }
-    // SAFETY: just created and owned by nobody else.
+    // SAFETY: the descriptor was just created and has no other owner.
     Ok(unsafe { OwnedFd::from_raw_fd(fd) })
 }
 
-/// `nlmsghdr` and `ifaddrmsg` that ask for every IPv4 address.
+/// Builds the `nlmsghdr` and `ifaddrmsg` that dump all IPv4 addresses.
 fn request() -> [u8; 24] {
     let mut message = [0u8; 24];
     message[0..4].copy_from_slice(&24u32.to_ne_bytes());
@@ -71,13 +73,13 @@ fn request() -> [u8; 24] {
 }
 
 fn dump_has(socket: &OwnedFd, buffer: &mut [u8], address: Ipv4Addr) -> Result<bool> {
-    rustix::io::write(socket, &request()).context("ask")?;
+    rustix::io::write(socket, &request()).context("send the dump request")?;
     let mut found = false;
     loop {
         // SAFETY: the buffer outlives the call and its length is passed.
         let got = unsafe { libc::recv(socket.as_raw_fd(), buffer.as_mut_ptr().cast(), buffer.len(), 0) };
         let Ok(got) = usize::try_from(got) else {
-            return Err(std::io::Error::last_os_error()).context("listen");
+            return Err(std::io::Error::last_os_error()).context("receive the dump");
         };
         let part = scan(&buffer[..got], address)?;
         found |= part.found;
@@ -110,7 +112,7 @@ fn scan(mut bytes: &[u8], address: Ipv4Addr) -> Result<Part> {
         }
         match u16::from_ne_bytes(number(bytes, 4)?) {
             NLMSG_DONE => part.done = true,
-            NLMSG_ERROR => bail!("the kernel refused: errno {}", -i32::from_ne_bytes(number(bytes, 16)?)),
+            NLMSG_ERROR => bail!("netlink error: errno {}", -i32::from_ne_bytes(number(bytes, 16)?)),
             RTM_NEWADDR => part.found |= carries(&bytes[16..length], address)?,
             _ => {}
         }
@@ -119,7 +121,7 @@ fn scan(mut bytes: &[u8], address: Ipv4Addr) -> Result<Part> {
     Ok(part)
 }
 
-/// True when an `ifaddrmsg` with its attributes is about this address, outside `lo`.
+/// Returns true if an `ifaddrmsg` has this address on an interface other than `lo`.
 fn carries(message: &[u8], address: Ipv4Addr) -> Result<bool> {
     let [scope] = number(message, 3)?;
     let index = u32::from_ne_bytes(number(message, 4)?);
@@ -140,7 +142,7 @@ fn carries(message: &[u8], address: Ipv4Addr) -> Result<bool> {
     Ok(false)
 }
 
-/// The hosts that hold an address just now.
+/// Returns the hosts that currently have an address.
 pub fn of(address: Ipv4Addr) -> Result<Vec<Host>> {
     let mut holders = Vec::new();
     for host in Host::all() {
@@ -168,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_on_eth0_is_held_and_one_on_lo_is_not() {
+    fn address_counts_on_eth0_but_not_on_lo() {
         let vip = Ipv4Addr::new(10, 0, 0, 100);
         assert_eq!(scan(&answer(2, 0, vip.octets()), vip).unwrap(), Part { found: true, done: false });
         assert_eq!(scan(&answer(1, 254, vip.octets()), vip).unwrap(), Part::default());
@@ -176,14 +178,14 @@ mod tests {
     }
 
     #[test]
-    fn a_message_that_lies_about_its_length_is_refused() {
+    fn wrong_message_length_is_rejected() {
         let mut message = answer(2, 0, [10, 0, 0, 100]);
         message[0] = 200;
         assert!(scan(&message, Ipv4Addr::LOCALHOST).is_err());
     }
 
     #[test]
-    fn this_kernel_answers_a_dump() {
+    fn dump_works_on_this_kernel() {
         let socket = netlink().unwrap();
         assert!(!dump_has(&socket, &mut vec![0; 65536], Ipv4Addr::new(192, 0, 2, 77)).unwrap());
     }

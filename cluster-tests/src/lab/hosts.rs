@@ -8,7 +8,6 @@ use std::sync::LazyLock;
 /// The virtual address of the demo's cluster file, `$VIP` in scripts.
 pub const VIP: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 100);
 
-/// What a host is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     /// Sends requests; runs no agent.
@@ -19,11 +18,10 @@ pub enum Role {
     RealServer,
 }
 
-/// Says how many real servers there are, to every process in the lab.
+/// Environment variable with the number of real servers.
 pub const REAL_SERVERS: &str = "LVS_LAB_REAL_SERVERS";
-/// How many there are where nobody asked for more or fewer.
 pub const REAL_SERVERS_DEFAULT: u8 = 3;
-/// The last one before the VIP's address is in the way.
+/// One more would collide with the VIP's address.
 pub const REAL_SERVERS_MAX: u8 = 79;
 
 /// One host of the lab.
@@ -46,7 +44,7 @@ fn table(real_servers: u8) -> Vec<Entry> {
     table
 }
 
-/// A host, by its place in the table; there is no way to name one that does not exist.
+/// An index into the host table. Only existing hosts can be constructed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Host(usize);
 
@@ -66,12 +64,11 @@ impl Host {
         Self::all().filter(|host| host.role() != Role::Client)
     }
 
-    /// The client.
     pub fn client() -> Self {
         Self(0)
     }
 
-    /// The director that founds the cluster.
+    /// The director that runs `init`.
     pub fn founder() -> Self {
         Self(1)
     }
@@ -81,7 +78,6 @@ impl Host {
         &TABLE[self.0].name
     }
 
-    /// What the host is for.
     pub fn role(self) -> Role {
         TABLE[self.0].role
     }
@@ -91,23 +87,23 @@ impl Host {
         Ipv4Addr::new(10, 0, 0, TABLE[self.0].octet)
     }
 
-    /// Its MAC: the address behind `02:00`, the same in every life of the host.
+    /// Its MAC: `02:00` followed by its address, stable across reboots.
     pub fn mac(self) -> [u8; 6] {
         let [a, b, c, d] = self.address().octets();
         [0x02, 0x00, a, b, c, d]
     }
 
-    /// The switch's end of the host's cable.
+    /// Name of the host's switch port.
     pub fn port(self) -> String {
         format!("{}-0", self.name())
     }
 
-    /// Interface index of the switch's end: fixed, because filters on other ports refer to it by number.
+    /// Interface index of the switch port. It is fixed, because filters on other ports refer to it.
     pub fn port_index(self) -> u32 {
         1000 + u32::from(TABLE[self.0].octet)
     }
 
-    /// Place in the table, from 0.
+    /// Index in the host table.
     pub fn index(self) -> usize {
         self.0
     }
@@ -155,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_unknown_host_is_refused_with_the_list_of_hosts() {
+    fn unknown_host_error_lists_the_hosts() {
         let refusal = "d9".parse::<Host>().unwrap_err();
         assert!(refusal.contains("d9") && refusal.contains("c d1 d2 r1 r2 r3"), "{refusal}");
     }
@@ -170,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn no_real_server_has_the_address_of_the_vip() {
+    fn no_real_server_collides_with_the_vip() {
         let most = table(u8::MAX);
         assert_eq!((most.len(), most[81].octet), (82, 99));
         assert!(most.iter().all(|entry| entry.octet != VIP.octets()[3]));

@@ -1,4 +1,4 @@
-//! Process 1 of the lab: sets everything up, runs the script, keeps its exit status, and ends the lab.
+//! PID 1 of the lab: sets it up, runs the script, records its exit status and shuts down.
 
 use super::hosts::{Host, REAL_SERVERS, VIP};
 use super::job::{self, Job};
@@ -17,7 +17,7 @@ use std::process::{Command, Stdio};
 /// Exit status of a lab that could not be set up.
 pub const SETUP_FAILED: i32 = 98;
 
-/// Kernel modules a modular guest kernel needs at hand; the rest loads itself.
+/// Modules to preload in a modular guest kernel. The others load on demand.
 const MODULES: [&str; 12] = [
     "ip_vs",
     "ip_vs_rr",
@@ -33,7 +33,7 @@ const MODULES: [&str; 12] = [
     "sch_netem",
 ];
 
-/// Process 1 of a guest kernel: never returns.
+/// Entry point for PID 1 of a guest kernel.
 pub fn guest(job_folder: &Path) -> ! {
     let status = match console().and_then(|()| mounts::guest(job_folder)).and_then(|()| whole(Path::new(paths::JOB))) {
         Ok(status) => status,
@@ -44,7 +44,8 @@ pub fn guest(job_folder: &Path) -> ! {
     };
     let _ = std::fs::write(Path::new(paths::JOB).join(job::STATUS), status.to_string());
     for fd in [1, 2] {
-        // SAFETY: waits for the console; a descriptor that is no terminal is refused by the kernel.
+        // SAFETY: waits for the console to drain. The kernel rejects a descriptor that is not a
+        // terminal.
         let _ = unsafe { libc::tcdrain(fd) };
     }
     rustix::fs::sync();
@@ -52,7 +53,7 @@ pub fn guest(job_folder: &Path) -> ! {
     std::process::exit(status)
 }
 
-/// Process 1 of a private process namespace on a host that has IPVS itself.
+/// Entry point for PID 1 of a private PID namespace on the host kernel.
 pub fn in_place(job_folder: &Path) -> Result<i32> {
     wall_clock::guard_machine()?;
     mounts::host(job_folder)?;
@@ -67,13 +68,13 @@ fn whole(job_folder: &Path) -> Result<i32> {
     set_up(&order, job_folder).context("the lab could not be set up")?;
     let status = run_script(&order, &order.script, None)?;
     if order.keep {
-        report::note(format!("lab: the script ended with status {status}; the lab stays up until this shell ends"));
+        report::note(format!("lab: the script exited with status {status}; the lab stays up until this shell exits"));
         shell(&order)?;
     }
     Ok(status)
 }
 
-/// Standard output and error of everything in the guest: two consoles, raw, so that not a byte is changed on its way.
+/// Connects stdout and stderr to two consoles, in raw mode so that no byte is altered.
 fn console() -> Result<()> {
     let null = OpenOptions::new().read(true).open("/dev/null").context("open /dev/null")?;
     let out = OpenOptions::new().write(true).open("/dev/tty1").context("open /dev/tty1")?;
@@ -92,7 +93,7 @@ fn console() -> Result<()> {
     Ok(())
 }
 
-/// Everything before the script: mounts, hosts, the cluster.
+/// Sets up mounts, hosts and the cluster.
 pub fn set_up(order: &Job, job_folder: &Path) -> Result<()> {
     mounts::share(order)?;
     for folder in ["bin", "mnt", "disk", "runtime", "log"] {
@@ -118,8 +119,8 @@ pub fn set_up(order: &Job, job_folder: &Path) -> Result<()> {
     cluster::form(&file, &members, order.default_cluster).context("form the cluster")
 }
 
-/// Puts the cluster file where scripts expect it. None where they form the cluster themselves, by `form-cluster` or by hand: then it is the
-/// lab's own.
+/// Installs the cluster file where scripts expect it, and returns its path. If the script forms the
+/// cluster itself, installs the default file and returns `None`.
 pub fn cluster_file(job_folder: &Path) -> Result<Option<PathBuf>> {
     let given = job_folder.join(job::CLUSTER);
     if !given.exists() {
@@ -130,7 +131,7 @@ pub fn cluster_file(job_folder: &Path) -> Result<Option<PathBuf>> {
     Ok(Some(paths::CLUSTER.into()))
 }
 
-/// Makes the environment of the order this process's own, and so that of everything in the lab.
+/// Applies the job's environment to this process, and so to everything in the lab.
 pub fn adopt_environment(order: &Job) {
     let environment = environment(order);
     // SAFETY: the lab is single-threaded.
@@ -138,12 +139,13 @@ pub fn adopt_environment(order: &Job) {
         for (name, value) in &environment {
             std::env::set_var(name, value);
         }
-        // Last, because the table of hosts is made by what the environment says.
+        // Set this last, because the host table is built from the environment.
         std::env::set_var("HOSTS", Host::names());
     }
 }
 
-/// Puts this binary under the name of each verb, and the agent, where running them is fast.
+/// Copies this binary and the agent into memory, where they start quickly, and links each command
+/// name.
 fn install(job_folder: &Path) -> Result<()> {
     let bin = Path::new(paths::BIN);
     let own = bin.join("lvs-lab");
@@ -164,7 +166,7 @@ fn install(job_folder: &Path) -> Result<()> {
 
 fn environment(order: &Job) -> Vec<(String, String)> {
     let mut environment: Vec<(String, String)> = order.env.iter().map(|(name, value)| (name.clone(), value.clone())).collect();
-    // What the caller asks for is in the order; this process's own environment is the kernel's.
+    // Read it from the job: this process's own environment comes from the kernel.
     let asked = order.env.iter().find(|(name, _)| *name == "LVS_LAB_OUT").map(|(_, folder)| folder.clone());
     let logs = asked.unwrap_or_else(|| paths::logs().to_string_lossy().into_owned());
     let path = format!("{}:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", paths::BIN);
@@ -178,7 +180,7 @@ fn environment(order: &Job) -> Vec<(String, String)> {
         ("LVS_LAB_LOG", logs),
         ("LVS_LAB_TIME", order.time.clone()),
         ("LVS_LAB_GUEST", if order.guest { "yes" } else { "no" }.into()),
-        // Standard error is a console here, whatever it is outside.
+        // stderr is a console in the guest, even if it is redirected outside.
         ("NO_COLOR", "1".into()),
     ] {
         environment.push((name.to_owned(), value));
@@ -186,7 +188,7 @@ fn environment(order: &Job) -> Vec<(String, String)> {
     environment
 }
 
-/// Debian's guest kernel is modular, and its modules are not where modprobe looks for them.
+/// Loads the modules of Debian's guest kernel, which are outside modprobe's default path.
 fn load_modules() -> Result<()> {
     if !Path::new("/proc/modules").exists() {
         return Ok(());
@@ -201,18 +203,20 @@ fn load_modules() -> Result<()> {
         std::fs::write(&wrapper, format!("#!/bin/sh\nexec /sbin/modprobe -d {} \"$@\"\n", root.display()))?;
         std::fs::set_permissions(&wrapper, std::fs::Permissions::from_mode(0o755))?;
         std::fs::write("/proc/sys/kernel/modprobe", wrapper.as_os_str().as_encoded_bytes())
-            .context("tell the kernel its modprobe")?;
+            .context("set kernel.modprobe")?;
     }
     let mut args = vec!["-a", "-q"];
     args.extend(MODULES);
-    // A built-in or absent module is not an error here: what is really missing fails by name when it is used.
+    // A built-in or absent module is not an error here. A missing feature fails later, with its
+    // name.
     if let Err(error) = run::quiet("modprobe", &args) {
         report::note(format!("lab: {error:#}"));
     }
     Ok(())
 }
 
-/// The hosts share the kernel's one table of neighbours; its 1024 entries are few where 30 or more all talk to each other.
+/// Enlarges the neighbour table, which all hosts share. Its default of 1024 entries is too small
+/// for 30 hosts.
 fn make_room_for_neighbours() -> Result<()> {
     for threshold in 1..=3 {
         let setting = format!("/proc/sys/net/ipv4/neigh/default/gc_thresh{threshold}");
@@ -221,7 +225,8 @@ fn make_room_for_neighbours() -> Result<()> {
     Ok(())
 }
 
-/// Runs a script with its arguments, to the end. It writes to `output`, or where the lab does.
+/// Runs a script with its arguments and returns its exit status. Its output goes to `output`, or to
+/// the lab's.
 pub fn run_script(order: &Job, script: &[PathBuf], output: Option<File>) -> Result<i32> {
     let mut command = Command::new("/bin/bash");
     command.args(script).current_dir(&order.cwd);
@@ -229,26 +234,26 @@ pub fn run_script(order: &Job, script: &[PathBuf], output: Option<File>) -> Resu
         command.stdin(Stdio::null());
     }
     if let Some(output) = output {
-        command.stderr(output.try_clone().context("share the script's output")?).stdout(output);
+        command.stderr(output.try_clone().context("duplicate the script's output")?).stdout(output);
     }
     let script = command.spawn().with_context(|| format!("start bash in {}", order.cwd.display()))?;
     reap_until(script.id())
 }
 
-/// Reaps all children, which must be dying.
+/// Reaps all children, which must already be exiting.
 pub fn reap_all() -> Result<()> {
     loop {
         match rustix::process::wait(WaitOptions::empty()) {
             Ok(_) | Err(rustix::io::Errno::INTR) => {}
             Err(rustix::io::Errno::CHILD) => return Ok(()),
-            Err(error) => return Err(error).context("wait for what was killed"),
+            Err(error) => return Err(error).context("wait for killed processes"),
         }
     }
 }
 
-/// Reaps whatever dies, as process 1 must, until this child has.
+/// Reaps children, as PID 1 must, until `child` has exited.
 pub fn reap_until(child: u32) -> Result<i32> {
-    let child = i32::try_from(child).ok().and_then(Pid::from_raw).context("a process has a number")?;
+    let child = i32::try_from(child).ok().and_then(Pid::from_raw).context("invalid child PID")?;
     loop {
         match rustix::process::wait(WaitOptions::empty()) {
             Ok(Some((pid, status))) if pid == child => {

@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use std::io::Read;
 use std::net::{Ipv4Addr, SocketAddrV4};
 
-/// One virtual service as the kernel has it.
+/// A virtual service in the kernel.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Service {
     /// "tcp" or "udp".
@@ -17,15 +17,16 @@ pub struct Service {
     pub servers: Vec<(SocketAddrV4, u32)>,
 }
 
-/// The table of a host; empty where it has no power.
+/// Returns a host's table, which is empty if the host is powered off.
 pub fn table(host: Host) -> Result<Vec<Service>> {
     let text = namespaces::within_net_if_up(host, || {
-        read_whole("/proc/thread-self/net/ip_vs").context("read /proc/net/ip_vs (has this kernel ip_vs?)")
+        read_whole("/proc/thread-self/net/ip_vs").context("read /proc/net/ip_vs (does this kernel have ip_vs?)")
     })?;
     Ok(text.map(|text| parse(&text)).unwrap_or_default())
 }
 
-/// The kernel goes through its hash table anew for each read, so that a table read in small pieces may lack entries: large pieces, and few.
+/// Reads in a few large chunks. The kernel rescans its hash table for each read, so small reads may
+/// miss entries.
 fn read_whole(path: &str) -> std::io::Result<String> {
     let mut file = std::fs::File::open(path)?;
     let (mut text, mut piece) = (Vec::new(), vec![0; 1 << 20]);
@@ -70,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_kernels_table_is_read() {
+    fn parses_the_proc_table() {
         let text = "IP Virtual Server version 1.2.1 (size=4096)\n\
                     Prot LocalAddress:Port Scheduler Flags\n\
                     \x20 -> RemoteAddress:Port Forward Weight ActiveConn InActConn\n\

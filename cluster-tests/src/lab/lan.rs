@@ -1,13 +1,14 @@
-//! The LAN: one bridge in the root namespace, one cable to each host.
+//! The LAN: a bridge in the root namespace, with a veth link to each host.
 
 use super::hosts::{Host, mac_text};
 use super::run;
 use anyhow::Result;
 
-/// The switch.
+/// Name of the bridge.
 pub const BRIDGE: &str = "br0";
 
-/// Builds the switch. Multicast snooping is off: a switch that learns is one more thing that is slow after a fault.
+/// Creates the bridge. Multicast snooping is off, because relearning groups would delay recovery
+/// after a fault.
 pub fn create_switch() -> Result<()> {
     run::batch(
         "ip",
@@ -20,7 +21,7 @@ pub fn create_switch() -> Result<()> {
     )
 }
 
-/// Cables hosts whose namespaces are there, and gives them their addresses.
+/// Connects hosts whose namespaces exist, and assigns their addresses.
 pub fn plug(hosts: &[Host]) -> Result<()> {
     let mut links = Vec::new();
     let mut hooks = Vec::new();
@@ -46,7 +47,7 @@ pub fn plug(hosts: &[Host]) -> Result<()> {
     Ok(())
 }
 
-/// Pulls the cable at the switch: nothing that happens on the host after this leaves it.
+/// Deletes the host's link, so that nothing it sends afterwards reaches the LAN.
 pub fn unplug(host: Host) -> Result<()> {
     run::quiet("ip", &["link", "del", &host.port()])
 }

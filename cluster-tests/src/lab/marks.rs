@@ -1,6 +1,6 @@
-//! When a run came how far, by the clock of the machine outside: in virtual time the guest's own says nothing of what a run costs.
+//! Times the phases of a run in real time, which the guest's virtual clock cannot do.
 //!
-//! A mark is an empty file in the job directory. The machine's kernel dates it, so the lab needs no clock but its own.
+//! A mark is an empty file in the job directory. The host kernel sets its modification time.
 
 use super::{job, paths};
 use anyhow::{Context, Result};
@@ -9,19 +9,19 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 const FOLDER: &str = "marks";
-/// More marks than any run sets.
+/// Upper bound on the marks of one run.
 const MOST: usize = 10_000;
 
-/// What a mark may say.
+/// A point in the progress of a run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Mark {
-    /// A script is the next.
+    /// The named script is next.
     Begin(String),
-    /// The hosts have power.
+    /// The hosts are powered on.
     Booted,
-    /// A cluster is to be formed, or to come back from its disks.
+    /// The cluster starts to form, or to restart from its disks.
     Form,
-    /// It serves.
+    /// The cluster serves.
     Formed,
 }
 
@@ -47,12 +47,12 @@ impl fmt::Display for Mark {
     }
 }
 
-/// Makes the folder for marks, before the lab starts.
+/// Creates the marks directory, before the lab starts.
 pub fn prepare(job_folder: &Path) -> Result<()> {
-    std::fs::create_dir(job_folder.join(FOLDER)).context("make room for marks")
+    std::fs::create_dir(job_folder.join(FOLDER)).context("create the marks directory")
 }
 
-/// Sets a mark, from inside the lab. Only the account of a run's time depends on it, so a failure is no failure of the run.
+/// Sets a mark from inside the lab. Errors are ignored, since only the timing report depends on it.
 pub fn set(mark: &Mark) {
     let folder = Path::new(paths::JOB).join(FOLDER);
     let first = std::fs::read_dir(&folder).map_or(MOST, Iterator::count);
@@ -65,7 +65,7 @@ pub fn set(mark: &Mark) {
     }
 }
 
-/// The marks that were set, with their times, in their order.
+/// Returns the marks and their times, in order.
 pub fn read(job_folder: &Path) -> Vec<(Mark, SystemTime)> {
     let Ok(entries) = std::fs::read_dir(job_folder.join(FOLDER)) else {
         return Vec::new();
@@ -78,21 +78,21 @@ pub fn read(job_folder: &Path) -> Vec<(Mark, SystemTime)> {
         .collect()
 }
 
-/// How many scripts have begun so far.
+/// Counts the scripts that have started.
 pub fn scripts(job_folder: &Path) -> usize {
     read(job_folder).iter().filter(|(mark, _)| matches!(mark, Mark::Begin(_))).count()
 }
 
-/// Where the time of one script went.
+/// Time spent on one script.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Times {
-    /// The script's name; that of the run where it is the only one.
+    /// The script's name, or empty in a single-script run.
     pub script: String,
-    /// From the end of the one before it, or the start of the run.
+    /// Since the end of the previous script, or the start of the run.
     pub total: Duration,
-    /// Until the hosts had power.
+    /// Until the hosts were powered on.
     pub boot: Duration,
-    /// Until the cluster served, each time that it was formed.
+    /// Total time spent forming clusters.
     pub formation: Duration,
 }
 
@@ -103,11 +103,11 @@ impl fmt::Display for Times {
     }
 }
 
-/// Adds up what the marks say of a run from `start` to `end`.
+/// Computes the per-script times of a run from `start` to `end`.
 pub fn account(marks: &[(Mark, SystemTime)], start: SystemTime, end: SystemTime) -> Vec<Times> {
     let between = |from: SystemTime, to: SystemTime| to.duration_since(from).unwrap_or_default();
     let mut rows = vec![Times::default()];
-    // The first script bears the boot.
+    // The boot is charged to the first script.
     let (mut begun, mut forming) = (start, None);
     for (mark, at) in marks {
         let Some(row) = rows.last_mut() else { break };
@@ -129,16 +129,17 @@ pub fn account(marks: &[(Mark, SystemTime)], start: SystemTime, end: SystemTime)
     rows
 }
 
-/// The time that the machine's file system writes into a mark.
+/// The host's wall clock, which also dates the marks.
 #[expect(
     clippy::disallowed_methods,
-    reason = "marks are files: the guest's clock in their content would be virtual, their time is the machine's"
+    reason = "marks are dated by the host's wall clock"
 )]
 pub fn now() -> SystemTime {
     SystemTime::now()
 }
 
-/// Writes the account of a run to the caller's folder, if it has one: `times`, or `SCRIPT/times` where several shared the boot.
+/// Writes the timing report to `$LVS_LAB_OUT`, if set: `times`, or `SCRIPT/times` for a shared
+/// boot.
 pub fn report(order: &job::Job, job_folder: &Path, start: SystemTime) -> Result<()> {
     let Some(folder) = order.env.get("LVS_LAB_OUT").map(Path::new) else {
         return Ok(());
@@ -166,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_is_found_again_by_its_file() {
+    fn mark_round_trips_through_its_file_name() {
         for mark in [Mark::Begin("a.b".into()), Mark::Booted, Mark::Form, Mark::Formed] {
             assert_eq!(Mark::parse(&format!("0007.{mark}")), Some(mark));
         }
@@ -174,14 +175,14 @@ mod tests {
     }
 
     #[test]
-    fn a_run_of_one_script_has_one_row_without_a_name() {
+    fn single_script_run_has_one_unnamed_row() {
         let marks =
             [(Mark::Booted, at(4)), (Mark::Form, at(4)), (Mark::Formed, at(9)), (Mark::Form, at(20)), (Mark::Formed, at(21))];
         assert_eq!(account(&marks, at(0), at(30)), [row("", 30, 4, 6)]);
     }
 
     #[test]
-    fn the_first_of_several_scripts_bears_the_boot() {
+    fn boot_is_charged_to_the_first_script() {
         let marks = [
             (Mark::Begin("one".into()), at(3)),
             (Mark::Booted, at(4)),
@@ -197,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_died_early_is_accounted_for_too() {
+    fn run_without_marks_has_a_total() {
         assert_eq!(account(&[], at(0), at(3)), [row("", 3, 0, 0)]);
     }
 }

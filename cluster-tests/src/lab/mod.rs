@@ -1,18 +1,23 @@
-//! The lab: hosts on one LAN inside one kernel, and the verbs with which a script breaks them.
+//! The lab: several hosts on one LAN inside one kernel, and the commands that scripts use to inject
+//! faults and observe them.
 //!
 //! # Layout
-//! Outside the guest: [`supervise`] starts the guest kernel on a processor of its own ([`processor`]; or, where the host itself has IPVS, a set of private
-//! namespaces), holds the wall-clock limit and returns the script's exit status. What it wants is handed over in a [`job`].
+//! Outside the guest, [`supervise`] starts the guest kernel on its own CPU ([`processor`]), or
+//! creates private namespaces if the host kernel is used. It enforces the wall-clock limit and
+//! returns the script's exit status. A [`job`] file passes the parameters in.
 //!
-//! Inside: [`init`] is process 1. It mounts ([`mounts`]) what the script may write to, cables the hosts ([`lan`], [`hosts`]),
-//! forms the cluster ([`cluster`]) and runs the script, or several in one boot ([`each`]); [`marks`] say how long that took. The script calls verbs ([`args`], [`cli`]), all of them this same binary:
-//! [`namespaces`] and [`disk`] are a host, [`power`] switches it, [`faults`] spoils its cable, [`skew`] its agent's clocks, [`stall`] its
-//! guard's requests to the kernel (both by [`traced`]), [`daemons`] and [`web`] are what
-//! runs on it, [`probe`], [`holders`], [`watch`], [`pool`] and [`arp`] look at it, [`stillness`] at the machine below, [`attack`] is who does not belong there.
+//! Inside, [`init`] is PID 1. It sets up [`mounts`], the network ([`lan`], [`hosts`]) and the
+//! [`cluster`], then runs the script, or several in one boot ([`each`]). [`marks`] times these
+//! phases.
 //!
-//! [`open_files`] lets web server and prober have thousands of connections.
+//! The script's commands ([`args`], [`cli`]) are all this same binary:
+//! - Hosts: [`namespaces`], [`disk`], [`power`], [`daemons`], [`web`].
+//! - Faults: [`faults`] (network), [`skew`] (clocks), [`stall`] (netlink); the last two use
+//!   [`traced`]. [`attack`] sends hostile traffic.
+//! - Observation: [`probe`], [`holders`], [`watch`], [`pool`], [`arp`], and [`pauses`] for pauses
+//!   of the whole machine.
 //!
-//! Nothing here spins: in virtual time the guest's clock advances only while every process sleeps.
+//! Nothing here may busy-wait: virtual time advances only while every process sleeps.
 
 pub mod args;
 pub mod arp;

@@ -1,4 +1,4 @@
-//! What the lab's process 1 mounts: the host's files read-only, little islands on which the script may write.
+//! The lab's mounts: the host's files read-only, and a few writable directories.
 
 use super::{disk, job, namespaces, paths};
 use anyhow::{Context, Result};
@@ -12,7 +12,7 @@ fn tmpfs(at: &str) -> Result<()> {
     mount("lab", at, "tmpfs", MountFlags::empty(), None).with_context(|| format!("mount a tmpfs at {at}"))
 }
 
-/// A folder of the host, read-write.
+/// Mounts a host directory read-write.
 fn hostfs(folder: &Path, at: &Path) -> Result<()> {
     std::fs::create_dir_all(at).with_context(|| format!("create {}", at.display()))?;
     let option = CString::new(folder.as_os_str().as_encoded_bytes())?;
@@ -20,7 +20,7 @@ fn hostfs(folder: &Path, at: &Path) -> Result<()> {
         .with_context(|| format!("mount the host's {}", folder.display()))
 }
 
-/// In a guest: the bare root, and the job directory of the host at [`paths::JOB`].
+/// Sets up a guest's base mounts, with the job directory at [`paths::JOB`].
 pub fn guest(job_folder: &Path) -> Result<()> {
     mount("proc", "/proc", "proc", MountFlags::empty(), None).context("mount /proc")?;
     mount("sys", "/sys", "sysfs", MountFlags::empty(), None).context("mount /sys")?;
@@ -31,14 +31,15 @@ pub fn guest(job_folder: &Path) -> Result<()> {
         std::fs::create_dir_all(at)?;
         mount("lab", at, kind, MountFlags::empty(), None).with_context(|| format!("mount {at}"))?;
     }
-    // What udev would link; bash needs the first for <(…).
+    // udev would create these links. bash needs the first for <(…).
     for (link, to) in [("fd", ""), ("stdin", "/0"), ("stdout", "/1"), ("stderr", "/2")] {
         symlink(format!("/proc/self/fd{to}"), Path::new("/dev").join(link))?;
     }
     hostfs(job_folder, Path::new(paths::JOB))
 }
 
-/// Where the host itself has IPVS: namespaces of our own, so that two labs do not meet and nothing of the host changes.
+/// Sets up private namespaces on the host kernel, so that labs are isolated from each other and
+/// from the host.
 pub fn host(job_folder: &Path) -> Result<()> {
     namespaces::unshare(UnshareFlags::NEWNS | UnshareFlags::NEWNET | UnshareFlags::NEWUTS)
         .context("leave the host's namespaces")?;
@@ -47,7 +48,7 @@ pub fn host(job_folder: &Path) -> Result<()> {
     mount("proc", "/proc", "proc", MountFlags::empty(), None).context("mount /proc")?;
     let _ = rustix::mount::unmount("/sys", rustix::mount::UnmountFlags::DETACH);
     mount("sys", "/sys", "sysfs", MountFlags::empty(), None).context("mount /sys")?;
-    // The job directory may lie below what is about to be hidden: hold it by its descriptor.
+    // The next mount may hide the job directory, so keep a descriptor to it.
     let held = std::fs::File::open(job_folder)?;
     tmpfs("/run")?;
     std::fs::create_dir_all(paths::JOB)?;
@@ -56,7 +57,7 @@ pub fn host(job_folder: &Path) -> Result<()> {
     tmpfs("/var/lib")
 }
 
-/// Folders the script shares with the host; in a guest the rest of the host is read-only.
+/// Mounts the directories that the script shares with the host. In a guest the rest is read-only.
 pub fn share(order: &job::Job) -> Result<()> {
     if order.guest {
         for folder in &order.shared {
@@ -66,7 +67,7 @@ pub fn share(order: &job::Job) -> Result<()> {
     Ok(())
 }
 
-/// `/etc` becomes writable in memory, because the agent's mount point has to be made there.
+/// Makes `/etc` writable in memory, because the agent's mount point must be created there.
 pub fn etc() -> Result<()> {
     let folder = Path::new(paths::ROOT).join("etc");
     for part in ["upper", "work"] {
@@ -81,11 +82,11 @@ pub fn etc() -> Result<()> {
     disk::create_mount_points()
 }
 
-/// Without overlayfs: a tmpfs full of links to the real `/etc`.
+/// Fallback without overlayfs: a tmpfs with links to the real `/etc`.
 fn link_etc(folder: &Path) -> Result<()> {
     let lower = folder.join("lower");
     std::fs::create_dir_all(&lower)?;
-    rustix::mount::mount_bind("/etc", &lower).context("keep /etc within reach")?;
+    rustix::mount::mount_bind("/etc", &lower).context("bind-mount the real /etc")?;
     tmpfs("/etc")?;
     for entry in std::fs::read_dir(&lower)?.flatten() {
         symlink(entry.path(), Path::new("/etc").join(entry.file_name()))?;

@@ -1,4 +1,5 @@
-//! The namespaces of a host: network (named, so that `ip netns` knows it) and mount (so that it sees its own disk).
+//! A host's namespaces: a named network namespace, which `ip netns` can use, and a mount namespace
+//! for its disk.
 
 use super::hosts::Host;
 use super::{disk, paths};
@@ -14,7 +15,7 @@ fn open(path: &Path) -> Result<OwnedFd> {
     rustix::fs::open(path, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty()).with_context(|| format!("open {}", path.display()))
 }
 
-/// Steps into the namespaces of process 1, wherever the caller stands; the verbs that work on the switch begin with this.
+/// Enters the namespaces of PID 1. Commands that work on the switch start with this.
 pub fn enter_root() -> Result<()> {
     let net = open(Path::new("/proc/1/ns/net"))?;
     let mnt = open(Path::new("/proc/1/ns/mnt"))?;
@@ -23,7 +24,7 @@ pub fn enter_root() -> Result<()> {
     Ok(())
 }
 
-/// The two namespaces of a host that is up, held open.
+/// Open handles to the namespaces of a running host.
 pub struct Room {
     host: Host,
     net: OwnedFd,
@@ -37,7 +38,8 @@ impl Room {
         Ok(Self { host, net, mnt: open(&paths::mount_ns(host))? })
     }
 
-    /// Moves the calling process onto the host. Safe between fork and exec: system calls only.
+    /// Moves the calling process into the host. Safe between fork and exec, since it only makes
+    /// system calls.
     pub fn enter(&self) -> std::io::Result<()> {
         move_into_link_name_space(self.net.as_fd(), Some(LinkNameSpaceType::Network))?;
         move_into_link_name_space(self.mnt.as_fd(), Some(LinkNameSpaceType::Mount))?;
@@ -46,11 +48,11 @@ impl Room {
     }
 }
 
-/// What `statfs` calls the file system of namespaces (`NSFS_MAGIC`, include/uapi/linux/magic.h).
+/// `NSFS_MAGIC` from include/uapi/linux/magic.h.
 const NSFS: i64 = 0x6e73_6673;
 
-/// A host's network namespace and its number; none where the host is powered off, or is losing or getting its power just now:
-/// then there is no file, or a plain one that the namespace is not mounted on any more, or not yet.
+/// Opens a host's network namespace and returns its inode. Returns `None` if the host is off, or is
+/// being powered on or off: the file is then missing or has no namespace mounted on it.
 fn net(host: Host) -> Result<Option<(u64, OwnedFd)>> {
     let path = paths::netns(host);
     let fd = match rustix::fs::open(&path, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty()) {
@@ -64,23 +66,23 @@ fn net(host: Host) -> Result<Option<(u64, OwnedFd)>> {
     Ok(Some((rustix::fs::fstat(&fd)?.st_ino, fd)))
 }
 
-/// Runs `look` inside a host's network namespace and comes back; none where the host has no power.
+/// Runs a closure in a host's network namespace. Returns `None` if the host is powered off.
 pub fn within_net_if_up<T>(host: Host, look: impl FnOnce() -> Result<T>) -> Result<Option<T>> {
     let Some((_, net)) = net(host)? else { return Ok(None) };
     let home = open(Path::new("/proc/thread-self/ns/net"))?;
     move_into_link_name_space(net.as_fd(), Some(LinkNameSpaceType::Network)).with_context(|| format!("enter {host}"))?;
     let seen = look();
-    move_into_link_name_space(home.as_fd(), Some(LinkNameSpaceType::Network)).context("come back from a host")?;
+    move_into_link_name_space(home.as_fd(), Some(LinkNameSpaceType::Network)).context("return to the original network namespace")?;
     seen.map(Some)
 }
 
-/// As [`within_net_if_up`], for a host that must have power.
+/// Like [`within_net_if_up`], but fails if the host is powered off.
 pub fn within_net<T>(host: Host, look: impl FnOnce() -> Result<T>) -> Result<T> {
     within_net_if_up(host, look)?.with_context(|| is_off(host))
 }
 
 fn is_off(host: Host) -> String {
-    format!("{host} is powered off (power-on {host} brings it back)")
+    format!("{host} is powered off (run `power-on {host}`)")
 }
 
 /// True while the host has power.
@@ -88,15 +90,15 @@ pub fn is_up(host: Host) -> bool {
     inode(host).is_some()
 }
 
-/// Number by which the kernel knows the host's network namespace in this life of the host.
+/// Inode of the host's network namespace, which changes on every boot.
 pub fn inode(host: Host) -> Option<u64> {
     net(host).ok().flatten().map(|(inode, _)| inode)
 }
 
 /// Leaves the shared namespaces named by `flags`.
 pub fn unshare(flags: UnshareFlags) -> std::io::Result<()> {
-    // A mount namespace is pinned in another only if its number is higher (`mnt_ns_loop` in the kernel's fs/namespace.c), and Linux 6.18 gives
-    // each processor numbers of its own: so that later ones are higher, all are made on the same.
+    // A mount namespace can be pinned in another only if its ID is higher (`mnt_ns_loop` in
+    // fs/namespace.c). Linux 6.18 allocates IDs per CPU, so create them all on one CPU.
     let processors = if flags.contains(UnshareFlags::NEWNS) { Some(sched_getaffinity(None)?) } else { None };
     if let Some(first) = processors.as_ref().and_then(|all| (0..CpuSet::MAX_CPU).find(|cpu| all.is_set(*cpu))) {
         let mut one = CpuSet::new();
@@ -111,7 +113,7 @@ pub fn unshare(flags: UnshareFlags) -> std::io::Result<()> {
     Ok(unshared?)
 }
 
-/// Makes `/run/netns` a mount whose changes reach every host, as `ip netns add` would.
+/// Makes `/run/netns` a shared mount that propagates to every host, as `ip netns add` does.
 pub fn prepare() -> Result<()> {
     std::fs::create_dir_all(paths::NETNS)?;
     rustix::mount::mount_bind(paths::NETNS, paths::NETNS).context("mount /run/netns onto itself")?;
@@ -127,7 +129,7 @@ fn pin(namespace: &Path, at: &Path) -> Result<()> {
     rustix::mount::mount_bind(namespace, at).with_context(|| format!("pin a namespace at {}", at.display()))
 }
 
-/// Creates both namespaces of a host; its disk must be there. Call from the root namespaces.
+/// Creates both namespaces of a host whose disk exists. Call from the root namespaces.
 pub fn create(host: Host) -> Result<()> {
     let home_net = open(Path::new("/proc/self/ns/net"))?;
     let home_mnt = open(Path::new("/proc/self/ns/mnt"))?;
@@ -139,15 +141,15 @@ pub fn create(host: Host) -> Result<()> {
     let furnished = furnish(host);
     let mnt = open(Path::new("/proc/thread-self/ns/mnt"))?;
 
-    move_into_link_name_space(home_mnt.as_fd(), Some(LinkNameSpaceType::Mount)).context("come back to the lab's mounts")?;
-    move_into_link_name_space(home_net.as_fd(), Some(LinkNameSpaceType::Network)).context("come back to the switch")?;
+    move_into_link_name_space(home_mnt.as_fd(), Some(LinkNameSpaceType::Mount)).context("return to the lab's mount namespace")?;
+    move_into_link_name_space(home_net.as_fd(), Some(LinkNameSpaceType::Network)).context("return to the switch's network namespace")?;
     let _ = std::env::set_current_dir(cwd);
     furnished?;
     let fd = PathBuf::from(format!("/proc/self/fd/{}", mnt.as_raw_fd()));
     pin(&fd, &paths::mount_ns(host))
 }
 
-/// Inside the host's new namespaces: its own /sys and its own disk.
+/// Mounts the host's /sys and disk inside its new namespaces.
 fn furnish(host: Host) -> Result<()> {
     let _ = rustix::mount::unmount("/sys", UnmountFlags::DETACH);
     rustix::mount::mount("sysfs", "/sys", "sysfs", MountFlags::empty(), None).context("mount the host's /sys")?;
@@ -157,7 +159,7 @@ fn furnish(host: Host) -> Result<()> {
     Ok(())
 }
 
-/// Forgets both namespaces of a host; they go when the last process in them has gone.
+/// Unpins both namespaces of a host. They disappear with their last process.
 pub fn destroy(host: Host) -> Result<()> {
     for pinned in [paths::mount_ns(host), paths::netns(host)] {
         rustix::mount::unmount(&pinned, UnmountFlags::DETACH).with_context(|| format!("unpin {}", pinned.display()))?;

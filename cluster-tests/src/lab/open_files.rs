@@ -1,8 +1,9 @@
-//! How many files a process may have open: each connection is one.
+//! Raises the open file limit, for probes and servers with thousands of connections.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// Lets this process have so many open, or as many as it may: what goes beyond that fails where it is opened.
+/// Raises the limit to `count`, or as far as permitted. If that is too low, a later `socket` call
+/// fails.
 pub fn allow(count: u64) {
     let limit = getrlimit(Resource::Nofile);
     let enough = |limit: Option<u64>| limit.map(|limit| limit.max(count));

@@ -1,19 +1,19 @@
-//! Where things lie inside the lab.
+//! Paths inside the lab.
 
 use super::hosts::Host;
 use std::path::PathBuf;
 
-/// Everything of the lab's own; on a tmpfs.
+/// Root of the lab's files, on a tmpfs.
 pub const ROOT: &str = "/run/lvs-lab";
-/// First in `$PATH`: this binary under the name of each verb, and the agent.
+/// First in `$PATH`: contains the agent, and this binary under each command name.
 pub const BIN: &str = "/run/lvs-lab/bin";
 /// The job directory, shared with the host.
 pub const JOB: &str = "/run/lvs-lab/job";
-/// The cluster file in force, `$LVS_LAB_CLUSTER`.
+/// The current cluster file, `$LVS_LAB_CLUSTER`.
 pub const CLUSTER: &str = "/run/lvs-lab/cluster.toml";
-/// What `cut`, `loss` and `delay` have set.
+/// State of `cut`, `loss` and `delay`.
 pub const FAULTS: &str = "/run/lvs-lab/faults.json";
-/// Where iproute2 looks for named network namespaces.
+/// iproute2's directory of named network namespaces.
 pub const NETNS: &str = "/run/netns";
 
 /// The pinned network namespace of a host.
@@ -26,17 +26,17 @@ pub fn mount_ns(host: Host) -> PathBuf {
     PathBuf::from(ROOT).join("mnt").join(host.name())
 }
 
-/// The disk of a host: a small tmpfs that outlives its power.
+/// A host's disk: a small tmpfs that survives power loss.
 pub fn disk(host: Host) -> PathBuf {
     PathBuf::from(ROOT).join("disk").join(host.name())
 }
 
-/// What the host sees as `/run/lvs-agent`: gone with its power.
+/// The host's `/run/lvs-agent`, cleared on power loss.
 pub fn runtime(host: Host) -> PathBuf {
     PathBuf::from(ROOT).join("runtime").join(host.name())
 }
 
-/// Where the daemons' output goes: `$LVS_LAB_OUT` where the caller set it, so that it survives the run.
+/// Directory of the daemons' logs: `$LVS_LAB_OUT` if set, so that they survive the run.
 pub fn logs() -> PathBuf {
     std::env::var_os("LVS_LAB_OUT").map_or_else(|| PathBuf::from(ROOT).join("log"), PathBuf::from)
 }

@@ -1,13 +1,13 @@
-//! `wait-pool`: when directors begin, or cease, to send to a server, as their kernels have it.
+//! `wait-pool`: waits until a server enters or leaves rotation in the directors' kernels.
 
 use super::{hosts::Host, ipvs, report, ticks};
 use anyhow::Result;
 use std::time::Duration;
 
-/// From one look to the next. Reading a table starts no process, so that looking costs little.
+/// Poll interval. Polls are cheap, because reading the table starts no process.
 const EVERY: Duration = Duration::from_millis(5);
 
-/// Waits for every director, and prints how long each took from now. The exit status.
+/// Waits for every director and prints how long each took. Returns the exit status.
 pub fn wait(server: Host, directors: Vec<Host>, out: bool, within: Duration) -> Result<i32> {
     let begun = ticks::now();
     let mut left = directors;
@@ -32,7 +32,7 @@ pub fn wait(server: Host, directors: Vec<Host>, out: bool, within: Duration) -> 
     }
 }
 
-/// Some service of the director has the server with a weight above 0.
+/// Returns true if any service of the director has the server with a weight above 0.
 fn sends_to(director: Host, server: Host) -> Result<bool> {
     let table = ipvs::table(director)?;
     let mut servers = table.iter().flat_map(|service| &service.servers);

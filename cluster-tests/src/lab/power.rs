@@ -1,24 +1,24 @@
-//! Power: a host that is switched off is gone at once, cable first, and only its disk stays.
+//! Powers hosts off and on. Only the disk survives.
 
 use super::hosts::Host;
 use super::{daemons, disk, faults, lan, namespaces, procs};
 use anyhow::{Result, bail};
 use std::time::Duration;
 
-/// Destroys a host as a power cut would. The cable goes first, so that dying sockets send no last word to anyone.
+/// Simulates a power loss. The link is removed first, so that closing sockets send no FIN or RST.
 pub fn off(host: Host) -> Result<()> {
-    let Some(inode) = namespaces::inode(host) else { bail!("{host} is powered off already") };
+    let Some(inode) = namespaces::inode(host) else { bail!("{host} is already powered off") };
     lan::unplug(host)?;
     procs::kill_namespace(inode, Duration::from_secs(10))?;
     namespaces::destroy(host)?;
     disk::forget_runtime(host)
 }
 
-/// Brings hosts up with a fresh kernel state and the disks they had; faults of their cables are still there.
+/// Boots hosts with fresh kernel state and their old disks. Network faults still apply.
 pub fn on(hosts: &[Host]) -> Result<()> {
     for &host in hosts {
         if namespaces::is_up(host) {
-            bail!("{host} has power already");
+            bail!("{host} is already powered on");
         }
         namespaces::create(host)?;
     }

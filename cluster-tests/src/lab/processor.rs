@@ -1,7 +1,8 @@
-//! Which processor a guest kernel runs on: one of its own, as far as there are enough.
+//! Pins each guest kernel to one CPU, a separate one where possible.
 //!
-//! The processes of a User-Mode Linux guest hand over to each other at every system call, and across processors each of these
-//! hand-overs costs a wake-up: the same scenario took 98.8 s unbound and 31.3 s bound to one processor.
+//! User-Mode Linux switches between host processes at every system call, and each switch across
+//! CPUs costs a wake-up. Unpinned, a scenario takes about three times as long, and in real time it
+//! loses requests and leases.
 
 use anyhow::{Context, Result};
 use rustix::fs::FlockOperation;
@@ -9,33 +10,32 @@ use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 use std::fs::{File, OpenOptions};
 use std::path::{Path, PathBuf};
 
-/// Guests that one processor takes before a further one stays unbound.
+/// Guests per CPU. Further guests run unpinned.
 const MOST_PER_PROCESSOR: usize = 8;
 
-/// A guest's place on a processor, taken as long as this lives.
+/// A guest's slot on a CPU, held until this is dropped.
 #[derive(Debug)]
 pub struct Place {
-    /// The processor.
     pub processor: usize,
     _lock: File,
 }
 
-/// Binds this process, and the guest that it will start, to the processor with the fewest guests; the later one where several have as
-/// few. None where there is no room: the guest then runs unbound.
+/// Pins this process, and so its guest, to the CPU with the fewest guests (the highest-numbered on
+/// a tie). Returns `None` if all slots are taken.
 ///
 /// # Errors
-/// When the kernel refuses to bind, or the places cannot be looked at.
+/// The affinity cannot be set, or the slots cannot be locked.
 pub fn bind() -> Result<Option<Place>> {
-    let allowed = sched_getaffinity(None).context("ask for this process's processors")?;
+    let allowed = sched_getaffinity(None).context("get the CPU affinity")?;
     let processors: Vec<usize> = (0..CpuSet::MAX_CPU).rev().filter(|&processor| allowed.is_set(processor)).collect();
     let Some(place) = take(&places(), &processors)? else { return Ok(None) };
     let mut one = CpuSet::new();
     one.set(place.processor);
-    sched_setaffinity(None, &one).with_context(|| format!("bind the guest to processor {}", place.processor))?;
+    sched_setaffinity(None, &one).with_context(|| format!("pin the guest to CPU {}", place.processor))?;
     Ok(Some(place))
 }
 
-/// Where all labs of a machine keep their locks.
+/// Directory of the slot locks, shared by all labs on the machine.
 fn places() -> PathBuf {
     let shared = Path::new("/run/lock");
     if shared.is_dir() { shared.to_owned() } else { std::env::temp_dir() }
@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn guests_that_run_at_once_are_spread_and_a_freed_place_is_taken_again() {
+    fn guests_are_spread_and_freed_slots_reused() {
         let folder = std::env::temp_dir().join(format!("lvs-lab-processor-test.{}", std::process::id()));
         std::fs::create_dir_all(&folder).unwrap();
         let next = || take(&folder, &[1, 0]).unwrap();
@@ -71,7 +71,7 @@ mod tests {
         drop(taken.remove(1));
         assert_eq!(next().unwrap().processor, 0);
         let full: Vec<Place> = std::iter::from_fn(next).collect();
-        assert!(next().is_none(), "{} more were taken, then one too many", full.len());
+        assert!(next().is_none(), "a slot is left after {} more were taken", full.len());
         std::fs::remove_dir_all(&folder).unwrap();
     }
 }

@@ -1,4 +1,4 @@
-//! Which processes run on a host: found by the network namespace they are in.
+//! Finds a host's processes by their network namespace.
 
 use super::ticks;
 use anyhow::{Result, bail};
@@ -9,22 +9,21 @@ use std::time::Duration;
 /// One live process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Process {
-    /// Its number.
     pub pid: i32,
-    /// Its parent's number.
     pub parent: i32,
-    /// Command line, word by word.
+    /// The command line.
     pub words: Vec<String>,
 }
 
 impl Process {
-    /// The last part of the program's path as it was called.
+    /// The base name of `argv[0]`.
     pub fn name(&self) -> &str {
         self.words.first().map_or("", |word| word.rsplit('/').next().unwrap_or(word))
     }
 }
 
-/// Every process in the network namespace with this inode, by number. Zombies have no namespace and are not listed.
+/// Lists the processes in the network namespace with this inode, by PID. Zombies have no namespace
+/// and are not listed.
 pub fn in_namespace(inode: u64) -> Vec<Process> {
     let Ok(entries) = std::fs::read_dir("/proc") else {
         return Vec::new();
@@ -53,19 +52,21 @@ fn read(pid: i32) -> Option<Process> {
     })
 }
 
-/// The fourth field of /proc/PID/stat; the second, in brackets, may hold blanks and brackets itself.
+/// Parses the fourth field of /proc/PID/stat. The second, in parentheses, may itself contain spaces
+/// and parentheses.
 fn parent(stat: &str) -> Option<i32> {
     stat.rsplit_once(')')?.1.split_whitespace().nth(1)?.parse().ok()
 }
 
-/// Sends a signal; a process that has gone meanwhile is no error.
+/// Sends a signal, ignoring a process that has already exited.
 pub fn signal(pid: i32, signal: Signal) {
     if let Some(pid) = Pid::from_raw(pid) {
         let _ = kill_process(pid, signal);
     }
 }
 
-/// Kills all that runs in a network namespace, again until nothing is left: one process may be forking while we look.
+/// Kills all processes in a network namespace. Repeats until none is left, since one may fork
+/// meanwhile.
 pub fn kill_namespace(inode: u64, limit: Duration) -> Result<()> {
     let own = rustix::process::getpid().as_raw_nonzero().get();
     let emptied = ticks::poll(limit, Duration::from_millis(1), || {
@@ -84,13 +85,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_program_name_with_brackets_does_not_confuse_the_parent() {
+    fn parent_is_parsed_despite_parentheses_in_the_name() {
         assert_eq!(parent("42 (a) b) c) S 7 42 42 0"), Some(7));
         assert_eq!(parent("nonsense"), None);
     }
 
     #[test]
-    fn this_test_finds_itself_by_its_namespace() {
+    fn own_process_is_found_by_namespace() {
         let inode = std::fs::metadata("/proc/self/ns/net").unwrap().ino();
         let own = i32::try_from(std::process::id()).unwrap();
         assert!(in_namespace(inode).iter().any(|process| process.pid == own));

@@ -1,4 +1,5 @@
-//! Running other programs: `ip` and `tc` in batches, because starting a process is dear in a guest.
+//! Runs other programs. `ip` and `tc` run in batch mode, because starting a process is slow in a
+//! guest.
 
 use anyhow::{Context, Result, bail};
 use std::io::Write;
@@ -24,12 +25,12 @@ pub fn batch(program: &str, args: &[&str], lines: &[String]) -> Result<()> {
     let done = child.wait_with_output().with_context(|| format!("wait for {program}"))?;
     if !done.status.success() {
         let said = String::from_utf8_lossy(&done.stderr);
-        bail!("{program} {} failed: {}\nwhile told:\n{text}", args.join(" "), said.trim());
+        bail!("{program} {} failed: {}\ninput:\n{text}", args.join(" "), said.trim());
     }
     Ok(())
 }
 
-/// Runs a program to its end, quietly; its standard error becomes the error.
+/// Runs a program and discards its output. On failure, the error contains its stderr.
 pub fn quiet(program: &str, args: &[&str]) -> Result<()> {
     let done = Command::new(program).args(args).stdin(Stdio::null()).output().with_context(|| format!("start {program}"))?;
     if !done.status.success() {

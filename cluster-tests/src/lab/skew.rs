@@ -1,5 +1,7 @@
-//! `skew-clock`: makes the clocks of one guard or of one worker run fast or slow. All hosts of the lab share one kernel, and so its clocks; that process alone is
-//! traced (ptrace(2)), and what the kernel tells it of the time is changed on the way, as is the time for which it sets a timer.
+//! `skew-clock`: makes the clocks of one guard or worker run fast or slow.
+//!
+//! All hosts share one kernel and its clocks, so the process is traced with ptrace(2), and the
+//! times in its clock reads and timers are rewritten.
 
 use super::{
     daemons::AgentPids,
@@ -11,12 +13,13 @@ use anyhow::{Context, Result, bail};
 use rustix::time::{ClockId, clock_gettime};
 use std::{fs::File, os::unix::fs::FileExt, sync::Arc, time::Duration};
 
-/// What a clock shows that begins with the kernel's, runs at another rate for a while, and then at the kernel's again, without a jump.
+/// A continuous clock that runs at a different rate between two instants, and at the real rate
+/// otherwise.
 #[derive(Clone, Copy, Debug)]
 struct Skew {
     begun_ns: i128,
     ended_ns: i128,
-    /// How much faster, in thousandths.
+    /// Rate error in parts per thousand.
     permille: i128,
 }
 
@@ -25,7 +28,7 @@ impl Skew {
         real_ns + (real_ns.clamp(self.begun_ns, self.ended_ns) - self.begun_ns) * self.permille / 1000
     }
 
-    /// When it shows this, rounded up: who waits for it must not wake before.
+    /// The real time at which the clock shows `shown_ns`, rounded up so that no timer fires early.
     fn real(&self, shown_ns: i128) -> i128 {
         if shown_ns >= self.shown(self.ended_ns) {
             return shown_ns - (self.shown(self.ended_ns) - self.ended_ns);
@@ -38,22 +41,24 @@ impl Skew {
     }
 }
 
-/// Skews the clocks of the guard on `host`, or those of its worker, for `span`, and then leaves them as far off as they are: until SIGTERM, or the process's end.
+/// Skews the clocks of `host`'s guard or worker for `span`, then keeps the offset until SIGTERM or
+/// the process exits.
 ///
 /// # Errors
-/// There is no such process, or the kernel does not let it be traced.
+/// The process does not exist or cannot be traced.
 pub fn run(host: Host, permille: i32, span: Duration, is_worker: bool) -> Result<()> {
     let AgentPids { guards, workers, .. } = AgentPids::of(host)?;
     let (what, pids) = if is_worker { ("worker", workers) } else { ("guard", guards) };
     let [pid] = pids[..] else { bail!("{host} runs {} {what}s, not one", pids.len()) };
     let memory = File::options().read(true).write(true).open(format!("/proc/{pid}/mem"));
     let memory = Arc::new(memory.context("open the agent's memory")?);
-    let span_ns = i128::try_from(span.as_nanos()).context("count the span")?;
+    let span_ns = i128::try_from(span.as_nanos()).context("the duration is too long")?;
     let skewed = |clock| {
         let begun_ns = now_ns(clock);
         (clock, Skew { begun_ns, ended_ns: begun_ns + span_ns, permille: permille.into() })
     };
-    // A guard counts leases on the boot-time clock, by several threads. A worker goes by all of them, and has one thread for what does not keep it waiting.
+    // The guard's threads time leases by the boot-time clock. The worker uses all three clocks, and
+    // does its non-blocking work on the main thread.
     let (threads, clocks) = if is_worker {
         (vec![pid], vec![skewed(ClockId::Boottime), skewed(ClockId::Monotonic), skewed(ClockId::Realtime)])
     } else {
@@ -73,7 +78,8 @@ fn look(stop: Stop, memory: &File, clocks: &[(ClockId, Skew)]) -> Result<()> {
             if registers.orig_rax.cast_signed() == libc::SYS_timerfd_settime
                 && registers.rsi & libc::TFD_TIMER_ABSTIME as u64 != 0 =>
         {
-            // The agent sets timers by the boot-time clock alone. The time stands after the interval.
+            // The agent's absolute timers all use the boot-time clock. `it_value` follows
+            // `it_interval`.
             let skew = skew_of(ClockId::Boottime as u64);
             skew.map_or(Ok(()), |skew| change(memory, registers.rdx + 16, |shown_ns| skew.real(shown_ns)))
         }
@@ -81,7 +87,7 @@ fn look(stop: Stop, memory: &File, clocks: &[(ClockId, Skew)]) -> Result<()> {
     }
 }
 
-/// Changes a `timespec` of the agent. All zeroes mean something else than a time.
+/// Rewrites a `timespec` in the agent's memory. Zero is left alone, since it disarms a timer.
 fn change(memory: &File, at: u64, to: impl FnOnce(i128) -> i128) -> Result<()> {
     let mut bytes = [0; 16];
     memory.read_exact_at(&mut bytes, at).context("read the agent's memory")?;
@@ -90,7 +96,7 @@ fn change(memory: &File, at: u64, to: impl FnOnce(i128) -> i128) -> Result<()> {
     let ns = i128::from(number(seconds)) * 1_000_000_000 + i128::from(number(nanos));
     if ns > 0 {
         let to = to(ns);
-        let part = |number: i128| i64::try_from(number).context("a time that is too late");
+        let part = |number: i128| i64::try_from(number).context("the time is out of range");
         let halves = [part(to / 1_000_000_000)?.to_ne_bytes(), part(to % 1_000_000_000)?.to_ne_bytes()];
         memory.write_all_at(&halves.concat(), at).context("write the agent's memory")?;
     }
@@ -107,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_skewed_clock_never_jumps_and_a_wait_ends_when_it_shows_its_end() {
+    fn skewed_clock_is_continuous_and_invertible() {
         for permille in [-100, -31, 0, 31, 100] {
             let skew = Skew { begun_ns: 1_000_000, ended_ns: 9_000_000, permille };
             let mut last = 0;

@@ -1,6 +1,8 @@
-//! `stall-netlink`: keeps the guard of one host waiting for the kernel, as it waits while another program has `rtnl_lock` or the mutex of nftables. All hosts of the
-//! lab share one kernel, and so its `rtnl_lock`; the guard's threads alone are traced, and a request by which one of them would wait is let into the kernel when the
-//! lock would be free.
+//! `stall-netlink`: blocks one guard's netlink requests, as if another program held `rtnl_lock` or
+//! the nftables mutex.
+//!
+//! All hosts share one kernel, so taking the real lock would stall them all. Instead the guard's
+//! threads are traced, and each request is delayed until the simulated lock is free.
 
 use super::{
     daemons::AgentPids,
@@ -12,19 +14,19 @@ use anyhow::{Context, Result, bail};
 use lvs_agent::clock::{BootClock, BootInstant, Clock};
 use std::{fs, thread, time::Duration};
 
-/// What somebody else has.
+/// The kernel lock to simulate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
 pub enum Lock {
-    /// Requests that concern interfaces and addresses wait.
+    /// Blocks interface and address requests.
     Rtnl,
-    /// Transactions of nftables wait.
+    /// Blocks nftables transactions.
     Nftables,
-    /// All of them wait.
+    /// Blocks both.
     Both,
 }
 
 impl Lock {
-    /// Whether who speaks this protocol of netlink(7) waits for it.
+    /// Returns true if the lock blocks this netlink protocol.
     fn keeps_waiting(self, protocol: i32) -> bool {
         match protocol {
             libc::NETLINK_ROUTE => self != Lock::Nftables,
@@ -34,7 +36,7 @@ impl Lock {
     }
 }
 
-/// When the lock is taken: again and again for `taken`, and free for as long in between.
+/// The lock's schedule: alternately held and free, for `taken` each.
 #[derive(Clone, Copy, Debug)]
 struct Times {
     begun: BootInstant,
@@ -42,17 +44,17 @@ struct Times {
 }
 
 impl Times {
-    /// For how long who comes then waits.
+    /// How long a request that arrives at `now` is blocked.
     fn wait(self, now: BootInstant) -> Duration {
         let passed = (now - self.begun).as_nanos() % (2 * self.taken.as_nanos()).max(1);
         self.taken.saturating_sub(Duration::from_nanos(u64::try_from(passed).unwrap_or(u64::MAX)))
     }
 }
 
-/// Has `lock` taken for `taken` at a time, by turns with as long a time in which it is free, for `span` or until SIGTERM.
+/// Alternately holds and frees `lock` for `taken` each, for `span` or until SIGTERM.
 ///
 /// # Errors
-/// There is no guard, or the kernel does not let it be traced.
+/// The guard does not exist or cannot be traced.
 pub fn run(host: Host, lock: Lock, taken: Duration, span: Duration) -> Result<()> {
     let guards = AgentPids::of(host)?.guards;
     let [pid] = guards[..] else { bail!("{host} runs {} guards, not one", guards.len()) };
@@ -69,7 +71,7 @@ pub fn run(host: Host, lock: Lock, taken: Duration, span: Duration) -> Result<()
     })
 }
 
-/// Which protocol of netlink(7) a file descriptor of the guard speaks, if it is such a socket.
+/// Returns the netlink protocol of one of the guard's descriptors, if it is a netlink socket.
 fn protocol(pid: i32, descriptor: u64) -> Result<Option<i32>> {
     let Ok(file) = fs::read_link(format!("/proc/{pid}/fd/{descriptor}")) else { return Ok(None) };
     let file = file.to_string_lossy();
@@ -90,14 +92,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_lock_is_taken_and_free_by_turns() {
+    fn lock_alternates_between_held_and_free() {
         let times = Times { begun: BootInstant::from_boot(Duration::from_secs(5)), taken: Duration::from_secs(1) };
         let wait = |ms| times.wait(times.begun + Duration::from_millis(ms)).as_millis();
         assert_eq!([0, 300, 999, 1000, 1999, 2000, 2300].map(wait), [1000, 700, 1, 0, 0, 1000, 700]);
     }
 
     #[test]
-    fn the_protocol_of_a_socket_is_found_by_its_inode() {
+    fn socket_protocol_is_found_by_inode() {
         let sockets = "sk               Eth Pid        Groups   Rmem     Wmem     Dump  Locks    Drops    Inode\n\
                        000000001f2c8000 0   812        00000011 0        0        0     2        0        4711\n\
                        000000001f2c9000 12  813        00000000 0        0        0     2        0        4712\n";

@@ -1,5 +1,5 @@
-//! `watch-clock`: how long this machine's processors stood still, as a thread sees that nothing but the machine itself keeps waiting. It tells a machine that was
-//! stopped by its own host from a process that was late.
+//! `watch-clock`: measures CPU pauses with a top-priority thread on each CPU. This distinguishes a
+//! machine paused by its hypervisor from a process that ran late.
 
 use super::ticks;
 use anyhow::{Context, Result};
@@ -9,20 +9,21 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-/// From one look at the clock to the next.
+/// Sampling interval.
 const EVERY: Duration = Duration::from_millis(1);
-/// A wait that lasted longer by that is a gap: a real-time thread of a machine that runs is woken within a fraction of a millisecond.
+/// A wake-up later than this counts as a pause. A real-time thread normally wakes within a fraction
+/// of a millisecond.
 const GAP: Duration = Duration::from_millis(25);
-/// Above every other real-time process: the agent's guards have 1.
+/// Above all other real-time processes. The agent's guard uses 1.
 const PRIORITY: i32 = 99;
 
-/// What was seen on all processors.
+/// Pause statistics over all CPUs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Stillness {
     longest: Duration,
     gaps: u64,
     samples: u64,
-    /// Threads that could not become real-time ones: they may have waited for other processes.
+    /// Threads that did not get real-time scheduling, and may have been delayed by other processes.
     not_real_time: u64,
 }
 
@@ -35,7 +36,7 @@ impl fmt::Display for Stillness {
 }
 
 impl Stillness {
-    /// One more look at the clock: how much longer the wait for it was than it should have been.
+    /// Records how late one wake-up was.
     fn take(&mut self, late: Duration) {
         self.samples += 1;
         self.longest = self.longest.max(late);
@@ -52,12 +53,12 @@ impl Stillness {
     }
 }
 
-/// Looks until the time is up or `asked` says so, with one thread on each processor.
+/// Samples on every CPU until `span` has passed or the callback returns true.
 ///
 /// # Errors
-/// The processors cannot be asked for, or there is no thread.
+/// The CPU affinity cannot be read, or a thread cannot be started.
 pub fn watch(span: Duration, asked: impl Fn() -> bool) -> Result<Stillness> {
-    let allowed = sched_getaffinity(None).context("ask for this process's processors")?;
+    let allowed = sched_getaffinity(None).context("get the CPU affinity")?;
     let processors: Vec<usize> = (0..CpuSet::MAX_CPU).filter(|&processor| allowed.is_set(processor)).collect();
     let (end, over) = (ticks::now() + span, AtomicBool::new(false));
     thread::scope(|scope| {
@@ -82,7 +83,7 @@ pub fn watch(span: Duration, asked: impl Fn() -> bool) -> Result<Stillness> {
 fn on(processor: usize, end: Duration, over: &AtomicBool) -> Result<Stillness> {
     let mut one = CpuSet::new();
     one.set(processor);
-    sched_setaffinity(None, &one).with_context(|| format!("bind a thread to processor {processor}"))?;
+    sched_setaffinity(None, &one).with_context(|| format!("pin a thread to CPU {processor}"))?;
     let mut seen = Stillness { not_real_time: u64::from(!become_real_time()), ..Stillness::default() };
     let mut last = ticks::now();
     while last < end && !over.load(Ordering::Relaxed) {
@@ -105,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn waits_that_were_late_by_more_than_25_ms_are_counted_and_the_latest_is_kept() {
+    fn pauses_over_25_ms_are_counted() {
         let mut seen = Stillness::default();
         for late in [0, 25, 26, 700, 3] {
             seen.take(Duration::from_millis(late));
@@ -116,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn every_processor_is_looked_at() {
+    fn watch_takes_samples() {
         let seen = watch(Duration::from_millis(50), || false).unwrap();
         assert!(seen.samples > 0, "{seen}");
     }

@@ -1,7 +1,8 @@
-//! Outside the lab: starts it, waits with an eye on the clock on the wall, and leaves nothing behind.
+//! The supervisor outside the lab: starts it, enforces the wall-clock limit, and cleans up.
 //!
-//! The lab, guest kernel and all, lives in a process namespace whose first process dies with this one (`PR_SET_PDEATHSIG`);
-//! the kernel then kills the rest. So whatever ends the supervisor, even SIGKILL, ends the lab too, and nothing else.
+//! The lab, including its guest kernel, runs in a PID namespace whose first process dies with the
+//! supervisor (`PR_SET_PDEATHSIG`). The kernel then kills the rest, so even SIGKILL of the
+//! supervisor leaves nothing running.
 
 use super::job::{self, Job};
 use super::{init, marks, processor, report, ticks};
@@ -24,33 +25,32 @@ pub const TIMED_OUT: i32 = 124;
 pub const GUEST_DIED: i32 = 99;
 
 const PREFIX: &str = "lvs-lab.";
-/// Name of the guest kernel's own messages inside the job directory.
+/// Name of the guest kernel's log inside the job directory.
 const KERNEL_LOG: &str = "kernel.log";
-/// The caller's standard output and error as the guest kernel knows them.
+/// Descriptors on which the guest kernel gets the caller's standard streams.
 const STDIN_FD: i32 = 10;
 const STDOUT_FD: i32 = 11;
 const STDERR_FD: i32 = 12;
-/// Niceness of a guest whose clock is the one on the wall.
+/// Nice value of a guest that runs in real time.
 const REAL_TIME_PRIORITY: i32 = -15;
 
-/// What to start.
 #[derive(Debug)]
 pub struct Plan {
-    /// The guest kernel; none where the host has IPVS.
+    /// The guest kernel, or `None` for the host's.
     pub kernel: Option<PathBuf>,
-    /// The order for the lab's process 1.
+    /// The job for the lab's PID 1.
     pub job: Job,
     /// The agent's binary.
     pub agent: Option<PathBuf>,
     /// The cluster file to apply.
     pub cluster: Option<PathBuf>,
-    /// Wall-clock limit for everything; for each script where there are several.
+    /// Wall-clock limit, per script if there are several.
     pub timeout: Duration,
     /// Memory of the guest.
     pub memory_mb: u32,
 }
 
-/// A directory that only this run uses; removed at its end.
+/// This run's private directory, removed on drop.
 struct JobFolder {
     path: PathBuf,
     _lock: File,
@@ -87,7 +87,7 @@ impl Drop for JobFolder {
     }
 }
 
-/// Removes the directories of runs that were killed: those whose lock nobody holds.
+/// Removes the directories of killed runs, whose locks are free.
 fn sweep(parent: &Path) {
     let Ok(entries) = std::fs::read_dir(parent) else {
         return;
@@ -113,7 +113,8 @@ pub fn run(plan: &Plan) -> Result<i32> {
     marks::prepare(&folder.path)?;
     plan.job.write(&folder.path)?;
     if let Some(agent) = &plan.agent {
-        // A copy, because the guest sees only a part of the host's files; and the build may go on meanwhile.
+        // Copy it, because the guest sees only some host files and a build may replace the
+        // original.
         std::fs::copy(agent, folder.path.join(job::AGENT)).with_context(|| format!("read the agent {}", agent.display()))?;
     }
     if let Some(cluster) = &plan.cluster {
@@ -121,10 +122,10 @@ pub fn run(plan: &Plan) -> Result<i32> {
             .with_context(|| format!("read the cluster file {}", cluster.display()))?;
     }
     let signals = block_signals()?;
-    super::namespaces::unshare(UnshareFlags::NEWPID).context("create a process namespace")?;
+    super::namespaces::unshare(UnshareFlags::NEWPID).context("create a PID namespace")?;
     let mut keeper = keeper(plan, &folder.path)?;
     let child = keeper.spawn().context("start the lab")?;
-    let pid = i32::try_from(child.id()).ok().and_then(Pid::from_raw).context("a process has a number")?;
+    let pid = i32::try_from(child.id()).ok().and_then(Pid::from_raw).context("invalid child PID")?;
     let pidfd = pidfd_open(pid, PidfdFlags::empty()).context("watch the lab")?;
     let ended = wait(&pidfd, &signals, &folder.path, plan.timeout)?;
     if !matches!(ended, Ended::ByItself) {
@@ -135,7 +136,7 @@ pub fn run(plan: &Plan) -> Result<i32> {
     match ended {
         Ended::ByItself => status(plan, &folder.path, keeper_status),
         Ended::Late => {
-            report::note(format!("lab: ended after {} s, the limit of this run (--timeout)", plan.timeout.as_secs()));
+            report::note(format!("lab: timed out after {} s (--timeout)", plan.timeout.as_secs()));
             Ok(TIMED_OUT)
         }
         Ended::Asked(signal) => Ok(128 + signal),
@@ -150,11 +151,11 @@ fn status(plan: &Plan, folder: &Path, keeper_status: i32) -> Result<i32> {
         return Ok(status);
     }
     let log = std::fs::read_to_string(folder.join(KERNEL_LOG)).unwrap_or_default();
-    // The addresses of a stack trace help nobody here.
+    // Omit the raw addresses of stack traces.
     let lines: Vec<&str> = log.lines().filter(|line| !line.trim_start().starts_with("[<")).collect();
     let tail = lines[lines.len().saturating_sub(15)..].join("\n");
     report::note(format!(
-        "lab: the guest died (status {keeper_status}) before the script ended; the last words of its kernel:\n{tail}"
+        "lab: the guest died (status {keeper_status}) before the script ended; end of its kernel log:\n{tail}"
     ));
     Ok(GUEST_DIED)
 }
@@ -165,9 +166,9 @@ enum Ended {
     Asked(i32),
 }
 
-/// Signals that end a run are read from a descriptor instead of ending us at once.
+/// Blocks the termination signals and returns a signalfd for them, so that cleanup can run.
 fn block_signals() -> Result<OwnedFd> {
-    // SAFETY: sigset_t is plain data initialised by sigemptyset; the descriptor is ours alone.
+    // SAFETY: sigset_t is plain data initialised by sigemptyset, and the descriptor is new.
     unsafe {
         let mut set: libc::sigset_t = std::mem::zeroed();
         libc::sigemptyset(&raw mut set);
@@ -177,7 +178,7 @@ fn block_signals() -> Result<OwnedFd> {
         libc::sigprocmask(libc::SIG_BLOCK, &raw const set, std::ptr::null_mut());
         let fd = libc::signalfd(-1, &raw const set, libc::SFD_CLOEXEC);
         if fd < 0 {
-            return Err(std::io::Error::last_os_error()).context("listen for signals");
+            return Err(std::io::Error::last_os_error()).context("create a signalfd");
         }
         Ok(OwnedFd::from_raw_fd(fd))
     }
@@ -192,7 +193,7 @@ fn unblock_signals() {
     }
 }
 
-/// How often the marks are looked at, for the beginning of another script.
+/// Poll interval for the marks. The timeout restarts when another script begins.
 const LOOK: Duration = Duration::from_secs(1);
 
 fn wait(lab: &OwnedFd, signals: &OwnedFd, job_folder: &Path, timeout: Duration) -> Result<Ended> {
@@ -225,7 +226,7 @@ fn wait(lab: &OwnedFd, signals: &OwnedFd, job_folder: &Path, timeout: Duration) 
     }
 }
 
-/// The command that becomes the first process of the new process namespace.
+/// Builds the command for the first process of the new PID namespace.
 fn keeper(plan: &Plan, folder: &Path) -> Result<Command> {
     let mut command = Command::new(std::env::current_exe().context("find this binary")?);
     command.arg("keeper").arg(folder);
@@ -243,27 +244,28 @@ fn keeper(plan: &Plan, folder: &Path) -> Result<Command> {
     Ok(command)
 }
 
-/// True where a guest kernel (Linux 6.16 or later) can catch system calls by seccomp, which is twice as fast as tracing; `auto` falls back
-/// to tracing where the machine does not let it.
+/// Returns true if the guest kernel (Linux 6.16 or later) can intercept system calls with seccomp,
+/// which is twice as fast as ptrace. `auto` falls back to ptrace if the host forbids it.
 fn knows_seccomp(kernel: &Path) -> Result<bool> {
     let program = std::fs::read(kernel).with_context(|| format!("read the guest kernel {}", kernel.display()))?;
     let help = b"seccomp=<on/auto/off>";
     Ok(program.windows(help.len()).any(|words| words == help))
 }
 
-/// First process of the namespace: is the lab's process 1 itself, or has the guest kernel as its child.
+/// Entry point of the namespace's first process. It starts the guest kernel, or is the lab's PID 1
+/// itself.
 pub fn keep(folder: &Path, kernel: Option<&Path>, memory_mb: u32) -> Result<i32> {
     let Some(kernel) = kernel else {
         return init::in_place(folder);
     };
     let order = Job::read(folder)?;
-    // Held until the guest has ended. A lab that cannot be bound is slower, and says so.
+    // Held until the guest exits. Failing to pin only makes the lab slower.
     let _place = processor::bind().unwrap_or_else(|error| {
-        report::note(format!("lab: the guest is not bound to a processor, and slower for it: {error:#}"));
+        report::note(format!("lab: cannot pin the guest to a CPU, so it will be slower: {error:#}"));
         None
     });
     if order.time == "real" {
-        // What runs on the machine besides does not stop the guest's clock. Not allowed everywhere, and not needed everywhere.
+        // Keeps other load on the host from pausing the guest. This is best effort.
         let _ = rustix::process::setpriority_process(None, REAL_TIME_PRIORITY);
     }
     let mut command = Command::new(kernel);
@@ -286,7 +288,7 @@ pub fn keep(folder: &Path, kernel: Option<&Path>, memory_mb: u32) -> Result<i32>
     let log = File::create(folder.join(KERNEL_LOG)).context("open the kernel's log")?;
     writeln!(&log, "{command:?}")?;
     command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-    // The guest's memory is a file here; on a disk every write to it would go to the disk.
+    // The guest's memory is a file in TMPDIR, which must be a tmpfs to avoid disk writes.
     command.env_clear().env("TMPDIR", memory_folder()).env("HOME", folder).env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin");
     let outer = [(0, STDIN_FD), (1, STDOUT_FD), (2, STDERR_FD)].map(|(from, to)| {
         // SAFETY: duplicates a standard stream of this process to a high number.
@@ -306,7 +308,7 @@ pub fn keep(folder: &Path, kernel: Option<&Path>, memory_mb: u32) -> Result<i32>
     }
     let guest = command.spawn().with_context(|| format!("start the guest kernel {}", kernel.display()))?;
     for (copy, _) in outer {
-        // SAFETY: ours, made above; the guest has its own.
+        // SAFETY: the descriptor was created above, and the guest has its own copy.
         drop(unsafe { OwnedFd::from_raw_fd(copy.as_raw_fd()) });
     }
     init::reap_until(guest.id())

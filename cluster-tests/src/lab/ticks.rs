@@ -1,9 +1,9 @@
-//! The lab's clock: milliseconds of `CLOCK_MONOTONIC`, exact in virtual time, and sleeping until a moment of it.
+//! The lab's clock, `CLOCK_MONOTONIC`, which is exact in virtual time, and a polling helper.
 
 use rustix::time::{ClockId, Timespec, clock_gettime};
 use std::time::Duration;
 
-/// Nanoseconds since the kernel started.
+/// Time since the kernel started.
 pub fn now() -> Duration {
     let Timespec { tv_sec, tv_nsec } = clock_gettime(ClockId::Monotonic);
     Duration::new(tv_sec.unsigned_abs(), u32::try_from(tv_nsec).unwrap_or(0))
@@ -14,7 +14,7 @@ pub fn ms(span: Duration) -> u128 {
     (span.as_micros() + 500) / 1000
 }
 
-/// Calls `done` every `pause` until it says so or `limit` has passed; the last word is `done`'s.
+/// Calls `done` every `pause` until it returns true or `limit` has passed. Returns its last result.
 pub fn poll(limit: Duration, pause: Duration, mut done: impl FnMut() -> bool) -> bool {
     let end = now() + limit;
     loop {

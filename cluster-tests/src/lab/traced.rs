@@ -1,31 +1,32 @@
-//! Threads of an agent, traced (ptrace(2)): each stops before and after each of its system calls, until it is let go on.
+//! Traces an agent's threads with ptrace(2), stopping each before and after every system call.
 
 use super::probe::early;
 use anyhow::{Context, Result, anyhow};
 use lvs_agent::clock::{BootClock, Clock};
 use std::{fs, io, sync::mpsc, thread, time::Duration};
 
-/// How often it is looked whether the tracing is to end.
+/// Poll interval for the end of the tracing.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// The threads that a process has now.
+/// Lists the current threads of a process.
 ///
 /// # Errors
-/// There is no such process.
+/// The process does not exist.
 pub fn threads_of(process: i32) -> Result<Vec<i32>> {
     let listed = fs::read_dir(format!("/proc/{process}/task")).context("list the agent's threads")?;
     let number = |entry: io::Result<fs::DirEntry>| -> Result<i32> {
         let name = entry.context("list the agent's threads")?.file_name();
-        name.to_string_lossy().parse().context("the number of a thread")
+        name.to_string_lossy().parse().context("parse a thread ID")
     };
     listed.map(number).collect()
 }
 
-/// Has `look` see each stop of each of the threads, for `span`, or until SIGTERM or the end of one of them; `begun` is called when all are traced.
-/// A thread waits while `look` does, and no other. Call it last: with this process, the tracing ends.
+/// Calls the callback at every stop of the threads, until `span` has passed, SIGTERM arrives or a
+/// thread exits. `begun` is called once all are attached. The callback blocks only the stopped
+/// thread. Tracing ends when this process exits, so call this last.
 ///
 /// # Errors
-/// The agent cannot be traced; those of `look`.
+/// The agent cannot be traced, or the callback fails.
 pub fn watch(
     threads: Vec<i32>,
     span: Duration,
@@ -37,7 +38,7 @@ pub fn watch(
     let mut tracers = Vec::new();
     for id in threads {
         let (is_traced, look) = (is_traced.clone(), look.clone());
-        // Only who has begun to trace a thread can let it go on.
+        // Only the thread that attached to a tracee can resume it.
         tracers.push(thread::spawn(move || {
             let mut traced = Traced::begin(id)?;
             let _ = is_traced.send(());
@@ -62,11 +63,11 @@ pub fn watch(
     Ok(())
 }
 
-/// One of them. Traced by the thread that has begun it, and by no other.
+/// One traced thread, usable only from the thread that attached to it.
 #[derive(Debug)]
 struct Traced {
     thread: i32,
-    /// What it is to get when it goes on.
+    /// Signal to deliver when it resumes.
     signal: usize,
 }
 
@@ -77,22 +78,22 @@ pub enum Stop {
     Begins(libc::user_regs_struct),
     /// After one.
     Ends(libc::user_regs_struct),
-    /// Elsewhere.
+    /// Any other stop.
     Other,
 }
 
 impl Traced {
-    /// Stops it for the first time.
+    /// Attaches to the thread and interrupts it.
     fn begin(thread: i32) -> Result<Self> {
         trace(libc::PTRACE_SEIZE, thread, libc::PTRACE_O_TRACESYSGOOD as usize).context("trace the agent")?;
         trace(libc::PTRACE_INTERRUPT, thread, 0).context("stop the agent")?;
         Ok(Self { thread, signal: 0 })
     }
 
-    /// Waits for its next stop; `None`: it has ended.
+    /// Waits for the next stop. Returns `None` if the thread has exited.
     fn stopped(&mut self) -> Result<Option<Stop>> {
         let mut status = 0;
-        // SAFETY: a plain system call with a place for its answer.
+        // SAFETY: a plain system call with a valid output pointer.
         while unsafe { libc::waitpid(self.thread, &raw mut status, libc::__WALL) } < 0 {
             let error = io::Error::last_os_error();
             match error.kind() {
@@ -106,23 +107,24 @@ impl Traced {
         self.signal = 0;
         match libc::WSTOPSIG(status) {
             signal if signal == libc::SIGTRAP | 0x80 => return self.at_system_call().map(Some),
-            // A stop of the tracer's, not a signal.
+            // A ptrace event, not a signal.
             _ if status >> 16 != 0 => {}
-            signal => self.signal = usize::try_from(signal).context("a signal")?,
+            signal => self.signal = usize::try_from(signal).context("invalid signal number")?,
         }
         Ok(Some(Stop::Other))
     }
 
-    /// Lets it go on to its next stop.
+    /// Resumes the thread until its next stop.
     fn go_on(&self) -> Result<()> {
-        trace(libc::PTRACE_SYSCALL, self.thread, self.signal).context("let the agent go on")
+        trace(libc::PTRACE_SYSCALL, self.thread, self.signal).context("resume the agent")
     }
 
     fn at_system_call(&self) -> Result<Stop> {
         // SAFETY: plain data for which zeroes are valid.
         let mut registers: libc::user_regs_struct = unsafe { std::mem::zeroed() };
         trace(libc::PTRACE_GETREGS, self.thread, (&raw mut registers).addr()).context("read the agent's registers")?;
-        // The kernel sets this before a system call; none of those that are looked at here returns it.
+        // The kernel sets rax to -ENOSYS on system call entry. None of the calls of interest
+        // returns that.
         let begins = registers.rax.cast_signed() == -i64::from(libc::ENOSYS);
         Ok(if begins { Stop::Begins(registers) } else { Stop::Ends(registers) })
     }

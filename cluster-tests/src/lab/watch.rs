@@ -1,4 +1,4 @@
-//! `watch-holders`: samples the address tables of directors, or of other hosts, and who answers ARP, in one process that never forks.
+//! `watch-holders`: samples the hosts' addresses and the ARP replies for a VIP, without forking.
 
 use super::arp::Asker;
 use super::holders::Watcher;
@@ -13,24 +13,20 @@ use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// What to watch, and how closely.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// The address.
     pub address: Ipv4Addr,
-    /// Whose kernels are looked at.
+    /// Hosts to sample.
     pub hosts: Vec<Host>,
-    /// From one look at all of them to the next.
+    /// Sampling interval.
     pub every: Duration,
-    /// How long to look.
     pub span: Duration,
-    /// From one ARP question to the next; zero asks none.
+    /// Interval between ARP requests. Zero turns them off.
     pub arp_every: Duration,
-    /// One line for each change.
+    /// File that gets one line per change.
     pub log: Option<PathBuf>,
 }
 
-/// What was seen.
 #[derive(Debug)]
 pub struct Seen {
     holders_max: usize,
@@ -63,7 +59,7 @@ fn names(hosts: &[Host]) -> String {
     hosts.iter().map(|host| host.name()).collect::<Vec<_>>().join("+")
 }
 
-/// Looks until the time is up.
+/// Samples until the time is up or SIGTERM arrives.
 pub fn run(plan: &Plan) -> Result<Seen> {
     let mut watchers: Vec<(Host, Watcher)> = plan.hosts.iter().map(|host| (*host, Watcher::new(*host))).collect();
     let mut log = plan.log.as_ref().map(std::fs::File::create).transpose().context("open the log")?.map(BufWriter::new);

@@ -1,7 +1,8 @@
-//! The web server of a real server: one epoll loop that answers `GET` with its name and echoes everything else.
+//! A real server's web server: one epoll loop that answers `GET` with its name and echoes
+//! everything else.
 //!
-//! The first bytes of a connection decide: `GET ` makes it HTTP/1.0, anything else an echo for as long as the client likes.
-//! It writes no log, forks nothing, and sleeps whenever there is nothing to do.
+//! A connection that starts with `GET ` is HTTP/1.0. Any other is an echo connection until the
+//! client closes it. The server does not log or fork, and sleeps when idle.
 
 use super::open_files;
 use anyhow::{Context, Result};
@@ -11,13 +12,13 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv6Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::os::fd::{AsFd, OwnedFd};
 
-/// So many clients may be connected at a time.
+/// Maximum number of concurrent clients.
 const CLIENTS: u64 = 200_000;
-/// Requests longer than this are cut off unanswered.
+/// Longer requests are dropped without a response.
 const REQUEST_MAX: usize = 16 * 1024;
 
 enum Talk {
-    /// Not enough seen yet, or a request whose headers are not complete.
+    /// The protocol is not known yet, or the request headers are incomplete.
     Listening(Vec<u8>),
     Echo,
     /// Answered; waiting for the client to close.
@@ -36,7 +37,7 @@ enum Next {
     Close,
 }
 
-/// Serves for ever.
+/// Serves until the process is killed.
 pub fn serve(name: &str, ports: &[u16]) -> Result<()> {
     let body = format!("{name}\n");
     let answer = format!(
@@ -49,7 +50,7 @@ pub fn serve(name: &str, ports: &[u16]) -> Result<()> {
     for &port in ports {
         let address = SocketAddr::from((Ipv6Addr::UNSPECIFIED, port));
         let listener = TcpListener::bind(address).with_context(|| format!("listen on port {port}"))?;
-        // std listens with a backlog of 128; a burst of the prober is larger.
+        // std listens with a backlog of 128, which a probe's burst would overflow.
         rustix::net::listen(&listener, 4096).context("enlarge the backlog")?;
         listener.set_nonblocking(true)?;
         let key = u64::try_from(listeners.len())?;
@@ -122,7 +123,7 @@ impl Client {
         }
     }
 
-    /// A client that does not read its answers fast enough for the socket's buffer is let go: no queue to bound.
+    /// Closes the connection if the socket buffer is full, so that no output queue is needed.
     fn say(&mut self, bytes: &[u8]) -> Next {
         match self.stream.write_all(bytes) {
             Ok(()) => Next::Keep,

@@ -1,4 +1,4 @@
-//! The command line of the attacker's verbs.
+//! Command-line definitions of the attack commands.
 #![expect(missing_docs, reason = "doc comments here are the help that users read; a name that says it all has none")]
 
 use super::flood::{self, Kind, Plan};
@@ -23,49 +23,55 @@ pub enum Attack {
         #[arg(long = "for", value_name = "SECONDS", value_parser = seconds)]
         span: Duration,
     },
-    /// Look for words in what agents say to each other, as a capture has it
+    /// Search the agents' traffic in a capture for plaintext
     ///
-    /// A word that is an IPv4 address is looked for as text and as four bytes. Prints "readable: WORD …" for each that is there more often
-    /// than in random bytes, and one line: datagrams=N connections=N bytes=N patterns=N readable=N.
+    /// An IPv4 address is searched as text and as four bytes. Prints "readable: WORD …" for each
+    /// word that occurs more often than in random data, then: datagrams=N connections=N bytes=N
+    /// patterns=N readable=N.
     #[command(
         after_help = "Example:\n  eavesdrop /tmp/all.pcap 10.0.0.11 shop-front --hex $(od -An -tx1 node.key | tr -d ' \\n')"
     )]
     Eavesdrop {
         file: PathBuf,
         words: Vec<String>,
-        /// Bytes to look for
+        /// Bytes to search for
         #[arg(long, value_name = "DIGITS")]
         hex: Vec<String>,
-        /// Other ports than the agents'
+        /// Ports to inspect [default: the agents' ports]
         #[arg(long, value_delimiter = ',')]
         ports: Vec<u16>,
     },
-    /// Send captured datagrams and connections of agents again, from the host on which this runs
+    /// Resend the agents' captured datagrams and connections from this host
     ///
-    /// Prints one line: datagrams=N connections=N refused=N said=N heard=N closed=N (said, heard: bytes on connections).
+    /// Prints one line: datagrams=N connections=N refused=N said=N heard=N closed=N. said and heard
+    /// are the bytes sent and received on connections.
     #[command(
-        after_help = "Examples:\n  on c replay /tmp/all.pcap                     in the name of those who sent it\n  on c replay /tmp/all.pcap --from 10.0.0.10    in one's own"
+        after_help = "Examples:\n  on c replay /tmp/all.pcap                     with the original source addresses\n  on c replay /tmp/all.pcap --from 10.0.0.10    with the client's address"
     )]
     Replay {
         file: PathBuf,
-        /// Source address of the datagrams, anybody's; without it each has its first sender's
+        /// Source address of the datagrams [default: the original sender's]
         #[arg(long)]
         from: Option<Ipv4Addr>,
         /// gossip, lease, raft or api
         #[arg(long)]
         only: Option<Door>,
     },
-    /// Print a join token that is in order and proves the CA with this fingerprint, but that no cluster has made
+    /// Print a well-formed join token for the CA with this fingerprint, which no cluster has issued
     ForgeToken {
         /// As in `lvs-agent status --json`: .cluster.security.authority
         authority: Fingerprint,
     },
-    /// Send a host many datagrams or connections that nobody should send, from the host on which this runs
+    /// Flood a host with invalid datagrams or connections from this host
     ///
-    /// Random: noise, half of it behind a real beginning. Mutated: captured ones with flipped bits, other lengths, other numbers, parts of
-    /// each other. On gossip and lease datagrams, half and more in the name of members: prints datagrams=N bytes=N spoofed=N longest=N. On raft
-    /// and api frames on connections, some left open, some behind a TLS handshake without a certificate: prints frames=N connections=N
-    /// refused=N handshakes=N bytes=N closed=N. Paced, so that what is sent arrives.
+    /// `random` sends noise, half of it after a valid header. `mutated` sends captured input with
+    /// flipped bits, changed lengths and numbers, and spliced parts. Sending is rate-limited so
+    /// that nothing is dropped.
+    ///
+    /// For gossip and lease, at least half of the datagrams spoof a member, and it prints:
+    /// datagrams=N bytes=N spoofed=N longest=N. For raft and api, some connections stay open and
+    /// some complete a TLS handshake without a certificate, and it prints: frames=N connections=N
+    /// refused=N handshakes=N bytes=N closed=N.
     #[command(after_help = "Example:\n  on c flood d1 --at lease --kind mutated --count 100000 --capture /tmp/all.pcap")]
     Flood {
         host: Host,
@@ -78,13 +84,13 @@ pub enum Attack {
         count: u64,
         #[arg(long, default_value_t = 1)]
         seed: u64,
-        /// What to mutate
+        /// Capture file with the input to mutate
         #[arg(long, value_name = "FILE")]
         capture: Option<PathBuf>,
     },
 }
 
-/// Carries out an attack. Capturing happens on the switch, everything else where the caller stands.
+/// Runs an attack command. `capture` runs on the switch, the others on the caller's host.
 pub fn carry_out(attack: Attack) -> Result<()> {
     match attack {
         Attack::Capture { file, span } => {

@@ -1,4 +1,4 @@
-//! `capture`: every frame that passes the switch, once, into a file.
+//! `capture`: writes every frame that crosses the switch to a file.
 
 use super::super::lan::BRIDGE;
 use super::super::probe::waker::Waker;
@@ -12,16 +12,15 @@ use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 use std::path::Path;
 use std::time::Duration;
 
-/// What the kernel may keep for us while others run: seconds of a busy LAN.
+/// Socket buffer size, enough for seconds of a busy LAN while other processes run.
 const BUFFER_BYTES: libc::c_int = 128 * 1024 * 1024;
 const ALL_PROTOCOLS: u16 = 0x0003;
 
-/// What was captured.
 #[derive(Debug, Default)]
 pub struct Seen {
     frames: u64,
     bytes: u64,
-    /// Frames that the kernel had no room for.
+    /// Frames dropped because the buffer was full.
     lost: u32,
 }
 
@@ -31,7 +30,7 @@ impl fmt::Display for Seen {
     }
 }
 
-/// Captures for so long. The file is good at every moment at which the LAN is silent, so this may be killed.
+/// Captures for `span`. The file is flushed whenever the LAN is idle, so the process may be killed.
 pub fn run(path: &Path, span: Duration) -> Result<Seen> {
     let mut writer = Writer::create(path)?;
     writer.flush()?;
@@ -55,15 +54,15 @@ pub fn run(path: &Path, span: Duration) -> Result<Seen> {
     Ok(seen)
 }
 
-/// A packet socket on the switch itself: in promiscuous mode a bridge shows its host what it forwards between others.
+/// Opens a packet socket on the bridge, which in promiscuous mode also sees forwarded frames.
 fn listen(interface: &str) -> Result<OwnedFd> {
     let name = CString::new(interface)?;
     let kind = libc::SOCK_RAW | libc::SOCK_NONBLOCK | libc::SOCK_CLOEXEC;
-    // SAFETY: plain system calls on a descriptor of ours; the structures are plain data, for which zeroes are valid, and each is passed with
-    // its length.
+    // SAFETY: plain system calls on an owned descriptor. The structures are valid when zeroed, and
+    // each is passed with its length.
     unsafe {
         let index = i32::try_from(libc::if_nametoindex(name.as_ptr())).unwrap_or(0);
-        // Protocol 0: nothing is heard before it is bound to the interface.
+        // Protocol 0 receives nothing until the socket is bound to the interface.
         let fd = libc::socket(libc::AF_PACKET, kind, 0);
         if fd < 0 {
             return Err(std::io::Error::last_os_error()).context("open a packet socket");
@@ -96,7 +95,7 @@ fn set<T>(socket: &OwnedFd, level: libc::c_int, option: libc::c_int, value: &T) 
 fn lost(socket: &OwnedFd) -> Result<u32> {
     let mut statistics = [0u32; 2];
     let mut length = size_of_val(&statistics) as libc::socklen_t;
-    // SAFETY: the buffer is as long as is said.
+    // SAFETY: `length` is the size of the buffer.
     let done = unsafe {
         libc::getsockopt(
             socket.as_raw_fd(),

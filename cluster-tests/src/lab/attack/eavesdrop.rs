@@ -1,4 +1,4 @@
-//! `eavesdrop`: whether words can be read in what agents say to each other.
+//! `eavesdrop`: searches the agents' captured traffic for plaintext.
 
 use super::packet::{self, Packet};
 use super::streams::conversations;
@@ -9,19 +9,18 @@ use std::fmt;
 use std::net::Ipv4Addr;
 use std::path::Path;
 
-/// Random bytes hold any word now and then; it counts as readable when it is there more often than chance would have it once in a billion
-/// captures.
+/// False positive rate per capture. Random bytes contain any short word occasionally, so a word
+/// counts as readable only if chance cannot explain its number of occurrences.
 const CHANCE: f64 = 1e-9;
 
-/// One form of a word.
+/// One encoding of a word.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Pattern {
-    /// As it is told.
+    /// Label for the output.
     word: String,
     bytes: Vec<u8>,
 }
 
-/// What was found.
 #[derive(Debug, Default)]
 pub struct Seen {
     datagrams: usize,
@@ -38,7 +37,7 @@ impl fmt::Display for Seen {
     }
 }
 
-/// A word as text; an address in four bytes too, in both orders.
+/// Encodes a word as text. An IPv4 address also gets its four bytes, in both byte orders.
 fn patterns(word: &str) -> Vec<Pattern> {
     let pattern = |form: &str, bytes: &[u8]| Pattern { word: format!("{word}{form}"), bytes: bytes.to_vec() };
     let mut all = vec![pattern("", word.as_bytes())];
@@ -54,17 +53,17 @@ fn patterns(word: &str) -> Vec<Pattern> {
 fn secret(hex: &str) -> Result<Pattern> {
     let digits: Vec<u32> = hex.chars().filter_map(|digit| digit.to_digit(16)).collect();
     if digits.len() < 8 || digits.len() != hex.len() || !digits.len().is_multiple_of(2) {
-        bail!("--hex wants at least four bytes in hexadecimal digits");
+        bail!("--hex needs at least four bytes in hexadecimal digits");
     }
     let bytes = digits.chunks(2).map(|pair| (pair[0] * 16 + pair[1]) as u8).collect();
-    // It may be a key: say which one by its first digits only.
+    // It may be a key, so print only its first digits.
     Ok(Pattern { word: format!("bytes {}…", &hex[..8]), bytes })
 }
 
-/// How often chance may put a word of so many bytes into so many bytes.
+/// Returns how often a word of `length` bytes may occur by chance in `total` random bytes.
 fn allowed(total: usize, length: usize) -> usize {
     let expected = total as f64 / 256f64.powi(i32::try_from(length.min(32)).unwrap_or(32));
-    // Poisson: the likelihood of `hits` or more is about that of `hits` once `hits` is well above what is expected.
+    // Poisson: well above the mean, P(X >= hits) is close to P(X = hits).
     let (mut hits, mut likelihood) = (0, (-expected).exp());
     while likelihood > CHANCE || (hits as f64) < expected {
         hits += 1;
@@ -80,7 +79,7 @@ fn count(haystack: &[u8], needle: &[u8]) -> usize {
     haystack.windows(needle.len()).filter(|window| window == &needle).count()
 }
 
-/// Looks for the words in what passed these ports; all doors of the agents where none is given. Prints what it finds.
+/// Searches the traffic on `ports` (default: all agent ports) and prints the words found.
 pub fn run(path: &Path, ports: &[u16], words: &[String], hex: &[String]) -> Result<Seen> {
     let doors: Vec<u16> = if ports.is_empty() { Door::ALL.map(Door::port).to_vec() } else { ports.to_vec() };
     let mut wanted: Vec<Pattern> = words.iter().flat_map(|word| patterns(word)).collect();
@@ -88,7 +87,7 @@ pub fn run(path: &Path, ports: &[u16], words: &[String], hex: &[String]) -> Resu
         wanted.push(secret(key)?);
     }
     if wanted.is_empty() || wanted.iter().any(|pattern| pattern.bytes.is_empty()) {
-        bail!("which words?");
+        bail!("no words to search for");
     }
     let packets = packet::read_all(&pcap::read(path)?);
     let mut seen = Seen { patterns: wanted.len(), ..Seen::default() };
@@ -129,7 +128,7 @@ mod tests {
     use crate::sim::dice::Dice;
 
     #[test]
-    fn what_chance_allows_grows_with_the_bytes_and_falls_with_the_words_length() {
+    fn chance_threshold_depends_on_size_and_word_length() {
         assert_eq!(allowed(10_000_000, 8), 0);
         assert!((1..=4).contains(&allowed(10_000_000, 4)), "{}", allowed(10_000_000, 4));
         assert!((153..400).contains(&allowed(10_000_000, 2)), "{}", allowed(10_000_000, 2));
@@ -137,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn noise_holds_no_word_more_often_than_is_allowed() {
+    fn noise_stays_below_the_threshold() {
         let bytes = noise(&mut Dice::new(5), 2_000_000);
         for word in ["d1", "r3", "web", "10.0.0.11"] {
             for pattern in patterns(word) {
@@ -147,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_is_looked_for_as_text_and_as_bytes() {
+    fn address_is_searched_as_text_and_bytes() {
         let forms: Vec<Vec<u8>> = patterns("10.0.0.11").into_iter().map(|pattern| pattern.bytes).collect();
         assert_eq!(forms, [b"10.0.0.11".to_vec(), vec![10, 0, 0, 11], vec![11, 0, 0, 10]]);
         assert_eq!(patterns("shop").len(), 1);

@@ -1,4 +1,4 @@
-//! `flood`, datagrams: random ones and mutated real ones, in the attacker's name and in those of members.
+//! `flood` over UDP: random and mutated datagrams, from the client's address or a spoofed member's.
 
 use super::mutate::{MAX_BYTES, mutate, noise};
 use super::pace::Pace;
@@ -12,36 +12,32 @@ use std::fmt;
 use std::net::SocketAddrV4;
 use std::path::Path;
 
-/// Beginning of a real one (magic and version), so that not everything ends at the first look.
+/// Magic and version of a real datagram, to get past the first validation step.
 const HEAD: [u8; 5] = *b"lvsA\x02";
-/// The longest usual payload of one frame.
+/// Largest payload that normally fits in one frame.
 const FRAME_BYTES: u64 = 1400;
 
-/// What to send.
+/// Kind of input to send.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Kind {
-    /// Nothing but noise, half of it behind a real beginning.
+    /// Random bytes, half of them after a valid header.
     Random,
-    /// Captured and changed a little.
+    /// Captured input with small changes.
     Mutated,
 }
 
-/// An attack on one door of one host.
+/// Parameters of a flood against one endpoint of one host.
 #[derive(Debug)]
 pub struct Plan {
-    /// Whom.
     pub host: Host,
-    /// Where.
     pub door: Door,
-    /// With what.
     pub kind: Kind,
-    /// How many datagrams or frames.
+    /// Number of datagrams or frames.
     pub count: u64,
-    /// The same seed sends the same.
+    /// The same seed produces the same input.
     pub seed: u64,
 }
 
-/// What was sent.
 #[derive(Debug, Default)]
 pub struct Seen {
     datagrams: u64,
@@ -57,7 +53,7 @@ impl fmt::Display for Seen {
     }
 }
 
-/// Captured datagrams for this door, those for this host before all others.
+/// Returns the captured datagrams for this endpoint: those sent to this host, if there are any.
 fn real(capture: Option<&Path>, plan: &Plan) -> Result<Vec<Datagram>> {
     let Some(path) = capture else { return Ok(Vec::new()) };
     let mut all = packet::datagrams(&pcap::read(path)?);
@@ -67,7 +63,7 @@ fn real(capture: Option<&Path>, plan: &Plan) -> Result<Vec<Datagram>> {
     Ok(if for_host.is_empty() { others } else { for_host })
 }
 
-/// Makes the datagrams of an attack, one after the other.
+/// Generates the datagrams of a flood.
 struct Maker {
     dice: Dice,
     to: SocketAddrV4,
@@ -101,7 +97,7 @@ impl Maker {
             }
             Kind::Mutated => {
                 let at = self.dice.below(self.real.len() as u64) as usize;
-                // Mostly in the name of who sent it, because the address is what is looked at first.
+                // Mostly keep the original sender, because the receiver checks the address first.
                 let from = if self.dice.chance(900) { self.real[at].from } else { self.own };
                 Datagram { from, to: self.to, body: mutate(&mut self.dice, &self.bodies[at], &self.bodies) }
             }
@@ -123,11 +119,10 @@ impl Maker {
     }
 }
 
-/// Sends them.
 pub fn run(plan: &Plan, capture: Option<&Path>) -> Result<Seen> {
     let real = real(capture, plan)?;
     if plan.kind == Kind::Mutated && real.is_empty() {
-        bail!("the capture has no datagram for {}: mutated ones are made of real ones (--capture FILE)", plan.door);
+        bail!("the capture has no {} datagram to mutate (--capture FILE)", plan.door);
     }
     let (mut maker, mut sender, mut pace) = (Maker::new(plan, real), Sender::open()?, Pace::default());
     let mut seen = Seen::default();
@@ -159,14 +154,14 @@ mod tests {
     }
 
     #[test]
-    fn the_same_seed_sends_the_same() {
+    fn same_seed_gives_same_datagrams() {
         for kind in [Kind::Random, Kind::Mutated] {
             assert_eq!(first(kind, 300), first(kind, 300));
         }
     }
 
     #[test]
-    fn every_datagram_goes_to_the_door_and_none_comes_from_its_host() {
+    fn datagrams_target_the_endpoint_from_other_addresses() {
         for kind in [Kind::Random, Kind::Mutated] {
             for datagram in first(kind, 500) {
                 assert_eq!(datagram.to, "10.0.0.11:7400".parse().unwrap());
@@ -176,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn half_of_what_is_random_begins_like_a_real_one() {
+    fn half_of_random_datagrams_have_a_valid_header() {
         let real = first(Kind::Random, 1000).iter().filter(|datagram| datagram.body.starts_with(&HEAD)).count();
         assert!((400..600).contains(&real), "{real}");
     }

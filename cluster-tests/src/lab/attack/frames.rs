@@ -1,4 +1,5 @@
-//! `flood`, connections: bytes that are no TLS, broken records, handshakes that stop half-way, and frames behind a handshake.
+//! `flood` over TCP: non-TLS bytes, broken records, incomplete handshakes, and frames after a
+//! handshake.
 
 use super::flood::{Kind, Plan};
 use super::hello::{client_hello, record};
@@ -18,19 +19,19 @@ use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::path::Path;
 use std::time::Duration;
 
-/// How many connections are left open behind us: those that say nothing more are among them.
+/// Number of connections that are left open and idle.
 const HELD: usize = 48;
 /// Connections between two pauses.
 const BURST: u64 = 12;
 const PAUSE: Duration = Duration::from_millis(1);
-/// How long to wait for a server that does not take what is said to it, or does not answer a handshake.
+/// Timeout for connects, writes and handshakes.
 const PATIENCE: Duration = Duration::from_millis(500);
-/// Of a captured connection this much is said again.
+/// Length of the prefix of a captured connection that is mutated.
 const PREFIX_BYTES: usize = 4096;
-/// One in so many connections finishes the handshake: it costs both sides more than all else together.
+/// Share of connections that complete the handshake, which costs both sides more than everything
+/// else.
 const HANDSHAKES_PER_MILLE: u64 = 60;
 
-/// What was sent, and what became of it.
 #[derive(Debug, Default)]
 pub struct Seen {
     frames: u64,
@@ -38,7 +39,7 @@ pub struct Seen {
     refused: u64,
     handshakes: u64,
     bytes: u64,
-    /// Connections that the server had ended when we came back to them.
+    /// Idle connections that the server had closed when they were released.
     closed: u64,
 }
 
@@ -52,7 +53,7 @@ impl fmt::Display for Seen {
     }
 }
 
-/// What one connection says: frames, and whether they go behind a handshake.
+/// The frames of one connection, and whether they follow a TLS handshake.
 #[derive(Debug, PartialEq, Eq)]
 struct Speech {
     behind_tls: bool,
@@ -67,7 +68,8 @@ struct Maker {
 impl Maker {
     fn next(&mut self, kind: Kind) -> Speech {
         if self.dice.chance(HANDSHAKES_PER_MILLE) {
-            // Behind a true hello stands the parser of requests, without one that of hellos.
+            // A valid hello reaches the request parser. Without one, the frames exercise the hello
+            // parser.
             let mut frames: Vec<Vec<u8>> = self.dice.chance(700).then(hello).into_iter().collect();
             frames.extend((0..self.dice.between(1, 16)).map(|_| self.inner()));
             return Speech { behind_tls: true, frames };
@@ -91,16 +93,16 @@ impl Maker {
         let count = self.dice.between(1, 8);
         match self.dice.below(5) {
             0 => vec![self.noise(2000)],
-            // Records of a kind that there is, and of none, with noise in them.
+            // TLS records of valid and invalid types, with random content.
             1 => (0..count)
                 .map(|_| {
                     let kind = self.dice.pick(&[20, 21, 22, 23, 24, 0, 255]).unwrap_or(0);
                     record(kind, &self.noise(600))
                 })
                 .collect(),
-            // A record that is longer than what comes.
+            // A truncated record.
             2 => vec![[&[22, 3, 1, 0xff, 0xff][..], &self.noise(100)].concat()],
-            // Nothing at all, or the first bytes of a hello: the connection stays half-open.
+            // A prefix of a ClientHello, possibly empty, which leaves the handshake pending.
             3 => {
                 let hello = client_hello(&mut self.dice, SERVER_NAME);
                 let end = self.dice.below(hello.len() as u64) as usize;
@@ -114,7 +116,7 @@ impl Maker {
         }
     }
 
-    /// What a stranger says once the handshake is done: a length, true or not, and a body that begins like a request or not.
+    /// Builds a frame for use after the handshake. Its length prefix and first byte may be invalid.
     fn inner(&mut self) -> Vec<u8> {
         let mut body = self.noise(400);
         if let Some(first) = body.first_mut() {
@@ -126,15 +128,15 @@ impl Maker {
     }
 }
 
-/// The first frame of a node that is in no cluster.
+/// The hello frame of a non-member.
 fn hello() -> Vec<u8> {
-    // Protocol version; the sender's cluster, number and whom it means: a stranger says none of them.
+    // The protocol version, without a cluster, sender ID or recipient ID.
     let hello: (u16, Option<String>, Option<u64>, Option<u64>) = (1, None, None, None);
     let body = codec::encode(&hello, 1024).unwrap_or_default();
     [&(body.len() as u32).to_be_bytes()[..], &body].concat()
 }
 
-/// Beginnings of captured connections to this door.
+/// Returns the prefixes of the captured connections to `port`.
 fn real(capture: Option<&Path>, port: u16) -> Result<Vec<Vec<u8>>> {
     let Some(path) = capture else { return Ok(Vec::new()) };
     let talks = conversations(&packet::read_all(&pcap::read(path)?));
@@ -144,11 +146,11 @@ fn real(capture: Option<&Path>, port: u16) -> Result<Vec<Vec<u8>>> {
     Ok(all)
 }
 
-/// Opens connections until so many frames are sent.
+/// Opens connections until `plan.count` frames are sent.
 pub fn run(plan: &Plan, capture: Option<&Path>) -> Result<Seen> {
     let real = real(capture, plan.door.port())?;
     if plan.kind == Kind::Mutated && real.is_empty() {
-        bail!("the capture has no connection to {} from its beginning on (--capture FILE)", plan.door);
+        bail!("the capture has no complete {} connection to mutate (--capture FILE)", plan.door);
     }
     let server = SocketAddr::new(IpAddr::V4(plan.host.address()), plan.door.port());
     let (mut maker, stranger) = (Maker { dice: Dice::new(plan.seed), real }, Stranger::new()?);
@@ -163,7 +165,7 @@ pub fn run(plan: &Plan, capture: Option<&Path>) -> Result<Seen> {
         let Ok(socket) = TcpStream::connect_timeout(&server, PATIENCE) else {
             seen.refused += 1;
             if seen.refused > plan.count {
-                bail!("{server} takes no connections: {seen}");
+                bail!("{server} refuses connections: {seen}");
             }
             continue;
         };
@@ -183,13 +185,13 @@ pub fn run(plan: &Plan, capture: Option<&Path>) -> Result<Seen> {
 
 fn prepare(socket: &TcpStream) -> Result<()> {
     set_tcp_nodelay(socket, true)?;
-    // Closing resets: otherwise ports run out, each of them waiting for a minute.
+    // Close with a reset, or TIME_WAIT would exhaust the source ports.
     set_socket_linger(socket, Some(Duration::ZERO))?;
     socket.set_read_timeout(Some(PATIENCE))?;
     Ok(socket.set_write_timeout(Some(PATIENCE))?)
 }
 
-/// Says it all, as far as the server listens. What is left open is given back.
+/// Sends the frames until a write fails. Returns the socket if it is still open.
 fn say(mut socket: TcpStream, stranger: &Stranger, speech: &Speech, seen: &mut Seen) -> Option<TcpStream> {
     if !speech.behind_tls {
         for frame in &speech.frames {
@@ -234,14 +236,14 @@ mod tests {
     }
 
     #[test]
-    fn the_same_seed_says_the_same() {
+    fn same_seed_gives_same_frames() {
         for kind in [Kind::Random, Kind::Mutated] {
             assert_eq!(speeches(kind), speeches(kind));
         }
     }
 
     #[test]
-    fn every_way_of_speaking_comes_up() {
+    fn all_input_shapes_occur() {
         let all = speeches(Kind::Random);
         let some = |is: &dyn Fn(&Speech) -> bool| all.iter().filter(|speech| is(speech)).count();
         assert!(some(&|speech| speech.behind_tls) > 5);

@@ -1,4 +1,4 @@
-//! A TLS 1.3 ClientHello as a stranger would send it, made by hand so that the same seed gives the same bytes (RFC 8446, 4.1.2).
+//! Builds a TLS 1.3 ClientHello (RFC 8446, 4.1.2) by hand, so that it is deterministic for a seed.
 
 use super::mutate::noise;
 use crate::sim::dice::Dice;
@@ -6,7 +6,7 @@ use crate::sim::dice::Dice;
 const HANDSHAKE: u8 = 22;
 const CLIENT_HELLO: u8 = 1;
 
-/// `bytes` behind their length, of so many bytes.
+/// Prefixes `bytes` with a length field of `width` bytes.
 fn counted(width: usize, bytes: &[u8]) -> Vec<u8> {
     let length = (bytes.len() as u32).to_be_bytes();
     [&length[4 - width..], bytes].concat()
@@ -21,10 +21,10 @@ pub fn record(kind: u8, body: &[u8]) -> Vec<u8> {
     [&[kind, 3, 3][..], &counted(2, body)].concat()
 }
 
-/// The record with the ClientHello.
+/// A record that contains a ClientHello.
 pub fn client_hello(dice: &mut Dice, server_name: &str) -> Vec<u8> {
     let name = [&[0][..], &counted(2, server_name.as_bytes())].concat();
-    // Every 32 bytes are a public key of X25519.
+    // Any 32 bytes are a valid X25519 public key.
     let share = [&[0, 0x1d][..], &counted(2, &noise(dice, 32))].concat();
     let extensions = [
         extension(0, &counted(2, &name)),
@@ -54,7 +54,7 @@ mod tests {
     use rustls::server::Acceptor;
 
     #[test]
-    fn a_tls_library_takes_it_for_a_client_hello() {
+    fn rustls_accepts_the_client_hello() {
         let hello = client_hello(&mut Dice::new(1), "node.lvs-agent");
         let mut acceptor = Acceptor::default();
         acceptor.read_tls(&mut &hello[..]).unwrap();

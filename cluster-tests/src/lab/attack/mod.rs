@@ -1,9 +1,10 @@
-//! An attacker on the LAN: hears everything, says anything in anybody's name.
+//! Simulates an attacker on the lab's LAN, who can capture all traffic and spoof any sender.
 //!
-//! [`capture`] writes down every frame ([`pcap`]); [`packet`] and [`streams`] read them again; [`eavesdrop`] looks for what can be read in
-//! them; [`replay`] sends them once more; [`flood`] and [`frames`] send what nobody would send, random or mutated ([`mutate`]), paced
-//! ([`pace`]) so that nothing is lost on the way to the parsers it is for. [`raw`] sends in anybody's name, [`hello`] and [`stranger`] speak
-//! as much TLS as anyone can who has no certificate.
+//! [`capture`] writes frames to a [`pcap`] file, which [`packet`] and [`streams`] parse.
+//! [`eavesdrop`] searches a capture for plaintext, and [`replay`] resends it. [`flood`] and
+//! [`frames`] send random or mutated ([`mutate`]) input, rate-limited by [`pace`] so that it
+//! reaches the parsers. [`raw`] spoofs UDP senders. [`hello`] and [`anonymous_tls`] implement the
+//! TLS that is possible without a certificate.
 
 pub mod args;
 pub mod capture;
@@ -23,7 +24,7 @@ pub mod streams;
 use std::fmt;
 use std::str::FromStr;
 
-/// What the agents listen on.
+/// A port on which agents listen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Door {
     /// UDP, worker to worker.
@@ -37,10 +38,8 @@ pub enum Door {
 }
 
 impl Door {
-    /// All of them.
     pub const ALL: [Self; 4] = [Self::Gossip, Self::Lease, Self::Raft, Self::Api];
 
-    /// Its port.
     pub fn port(self) -> u16 {
         match self {
             Self::Gossip | Self::Raft => 7400,
@@ -49,7 +48,6 @@ impl Door {
         }
     }
 
-    /// It takes datagrams, not connections.
     pub fn is_udp(self) -> bool {
         matches!(self, Self::Gossip | Self::Lease)
     }
@@ -62,7 +60,7 @@ impl FromStr for Door {
         Self::ALL
             .into_iter()
             .find(|door| door.to_string() == name)
-            .ok_or_else(|| format!("{name:?} is none of gossip, lease, raft, api"))
+            .ok_or_else(|| format!("unknown endpoint {name:?}: use gossip, lease, raft or api"))
     }
 }
 

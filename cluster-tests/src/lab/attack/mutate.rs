@@ -1,11 +1,11 @@
-//! Changing real bytes a little: what a parser takes for its own until it looks closely. The same seed gives the same changes.
+//! Deterministic mutation of captured bytes, to produce almost valid input.
 
 use crate::sim::dice::Dice;
 
 /// The longest payload of a UDP datagram over IPv4.
 pub const MAX_BYTES: usize = 65_507;
 
-/// Where lengths and counts go wrong.
+/// Boundary values for length and count fields.
 const NUMBERS: [u64; 10] = [0, 1, 0x7f, 0x80, 0xff, 0x7fff, 0xffff, 0x7fff_ffff, u32::MAX as u64, u64::MAX];
 
 /// Random bytes.
@@ -13,7 +13,8 @@ pub fn noise(dice: &mut Dice, length: usize) -> Vec<u8> {
     (0..length).map(|_| dice.below(256) as u8).collect()
 }
 
-/// `original` with one to four changes; never the same as before. `others` are what it may be mixed with.
+/// Applies one to four mutations. The result always differs from `original`. `others` are sources
+/// for splicing.
 pub fn mutate(dice: &mut Dice, original: &[u8], others: &[Vec<u8>]) -> Vec<u8> {
     let mut bytes = original.to_vec();
     for _ in 0..dice.between(1, 4) {
@@ -46,7 +47,7 @@ fn change(dice: &mut Dice, bytes: &mut Vec<u8>, others: &[Vec<u8>]) {
     }
 }
 
-/// Somewhere; most often among the first bytes, where headers are.
+/// Picks an offset, biased towards the header.
 fn place(dice: &mut Dice, bytes: &[u8]) -> usize {
     let length = bytes.len() as u64;
     let below = if dice.chance(600) { length.min(64) } else { length };
@@ -61,7 +62,7 @@ fn flip(dice: &mut Dice, bytes: &mut Vec<u8>) {
     }
 }
 
-/// A number of one to eight bytes becomes one that lengths and counts stumble over.
+/// Overwrites a field of one to eight bytes with a boundary value.
 fn overwrite(dice: &mut Dice, bytes: &mut [u8]) {
     let width = dice.pick(&[1usize, 2, 4, 8]).unwrap_or(1);
     let number = dice.pick(&NUMBERS).unwrap_or(0).to_be_bytes();
@@ -71,14 +72,14 @@ fn overwrite(dice: &mut Dice, bytes: &mut [u8]) {
     }
 }
 
-/// The beginning of this one and the end of another.
+/// Joins a prefix of `bytes` with a suffix of another input.
 fn splice(dice: &mut Dice, bytes: &mut Vec<u8>, others: &[Vec<u8>]) {
     let Some(other) = others.get(dice.below(others.len() as u64) as usize) else { return };
     bytes.truncate(place(dice, bytes));
     bytes.extend_from_slice(&other[place(dice, other)..]);
 }
 
-/// A part of it twice.
+/// Duplicates a slice.
 fn repeat(dice: &mut Dice, bytes: &mut Vec<u8>) {
     let from = place(dice, bytes);
     let to = from + dice.below(256).min((bytes.len() - from) as u64) as usize;
@@ -96,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mutation_is_never_the_original_and_never_too_long() {
+    fn mutation_differs_and_fits_a_datagram() {
         let mut dice = Dice::new(1);
         let mut originals = some(2);
         originals.push(vec![7; MAX_BYTES]);
@@ -109,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_seed_makes_the_same_mutations_and_another_others() {
+    fn mutations_depend_only_on_the_seed() {
         let originals = some(3);
         let all = |seed| -> Vec<Vec<u8>> {
             let mut dice = Dice::new(seed);
@@ -120,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn most_mutations_leave_the_first_bytes_as_they_were() {
+    fn most_mutations_keep_the_header() {
         let original = noise(&mut Dice::new(1), 200);
         let mut dice = Dice::new(6);
         let kept = (0..1000).filter(|_| mutate(&mut dice, &original, &[]).starts_with(&original[..6])).count();

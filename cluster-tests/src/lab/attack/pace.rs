@@ -1,11 +1,12 @@
-//! How fast an attack goes: in small bursts with pauses, so that what is sent arrives at the parsers instead of filling queues.
+//! Sends in small bursts with pauses, so that input reaches the parsers instead of overflowing
+//! queues.
 
 use std::time::Duration;
 
-/// A socket's receive queue holds some hundred small datagrams, or 200 kB (net.core.rmem_default).
+/// A socket's receive queue holds a few hundred small datagrams, or 200 kB (net.core.rmem_default).
 const BURST: u32 = 32;
 const BURST_BYTES: usize = 32 * 1024;
-/// In virtual time nothing passes before everyone has worked through the burst.
+/// In virtual time, any sleep lasts until the receiver has processed the burst.
 const PAUSE: Duration = Duration::from_millis(1);
 
 /// Counts a burst and sleeps after it.
@@ -16,7 +17,7 @@ pub struct Pace {
 }
 
 impl Pace {
-    /// Call it after each thing that is sent.
+    /// Call this after each send.
     pub fn sent(&mut self, bytes: usize) {
         self.sent += 1;
         self.bytes += bytes;

@@ -1,4 +1,5 @@
-//! UDP and TCP over IPv4 out of Ethernet frames, fragments put together; and UDP packets into fragments again.
+//! Parses UDP and TCP over IPv4 from Ethernet frames, with reassembly, and builds fragmented UDP
+//! packets.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -7,55 +8,46 @@ const IP_HEADER_BYTES: usize = 20;
 const UDP_HEADER_BYTES: usize = 8;
 const TCP: u8 = 6;
 const UDP: u8 = 17;
-/// What an IP packet carries at most on this LAN, in whole units of eight bytes as fragments must.
+/// Largest IP payload on this LAN. Fragment sizes must be multiples of eight.
 const FRAGMENT_BYTES: usize = 1480;
 const MORE_FRAGMENTS: u16 = 0x2000;
 
 /// One UDP datagram.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Datagram {
-    /// Who it says has sent it.
+    /// Source address, possibly spoofed.
     pub from: SocketAddrV4,
-    /// Whom it is for.
     pub to: SocketAddrV4,
-    /// What it carries.
     pub body: Vec<u8>,
 }
 
 /// One TCP segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Segment {
-    /// Sender.
     pub from: SocketAddrV4,
-    /// Receiver.
     pub to: SocketAddrV4,
-    /// Number of its first byte; that of a SYN is the one before.
+    /// Sequence number. A SYN takes the number before the first byte.
     pub sequence: u32,
-    /// It opens a connection, or agrees to one.
     pub syn: bool,
-    /// It answers.
     pub ack: bool,
-    /// What it carries.
     pub body: Vec<u8>,
 }
 
-/// What a frame holds.
+/// The transport payload of a frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Packet {
-    /// UDP.
     Datagram(Datagram),
-    /// TCP.
     Segment(Segment),
 }
 
-/// Pieces of one packet: by offset, and how long it is once that is known.
+/// Fragments of one packet by offset, and its total length once known.
 #[derive(Default)]
 struct Pieces {
     parts: BTreeMap<usize, Vec<u8>>,
     length: Option<usize>,
 }
 
-/// Takes frames in the order in which they came.
+/// Reassembles packets from frames in capture order.
 #[derive(Default)]
 pub struct Reader {
     open: BTreeMap<(Ipv4Addr, Ipv4Addr, u16, u8), Pieces>,
@@ -82,7 +74,7 @@ fn short(bytes: &[u8], at: usize) -> Option<u16> {
 }
 
 impl Reader {
-    /// The packet that this frame holds or completes, if it is UDP or TCP over IPv4.
+    /// Returns the packet that this frame contains or completes, if it is UDP or TCP over IPv4.
     pub fn take(&mut self, frame: &[u8]) -> Option<Packet> {
         if short(frame, 12)? != 0x0800 {
             return None;
@@ -143,8 +135,8 @@ fn parse(from: Ipv4Addr, to: Ipv4Addr, protocol: u8, body: &[u8]) -> Option<Pack
 }
 
 impl Datagram {
-    /// The IP packets that carry it; `id` tells its fragments from those of others. Checksums of IP are the kernel's, UDP's is left out
-    /// (RFC 768 allows that).
+    /// Splits the datagram into IP packets with fragment ID `id`. The kernel fills in the IP
+    /// checksum, and the UDP checksum is omitted, as RFC 768 allows.
     pub fn packets(&self, id: u16) -> Vec<Vec<u8>> {
         let length = UDP_HEADER_BYTES + self.body.len();
         let mut whole = Vec::with_capacity(length);
@@ -186,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_datagram_of_any_length_is_read_as_it_was_made() {
+    fn datagrams_of_any_length_round_trip() {
         for bytes in [0, 1, 1472, 1473, 2953, 65_507] {
             let made = datagram(bytes);
             let packets = made.packets(77);
@@ -197,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_datagram_that_lacks_a_fragment_is_not_read() {
+    fn missing_fragment_drops_the_datagram() {
         let packets = datagram(5000).packets(1);
         for missing in 0..packets.len() {
             let kept = packets.iter().enumerate().filter(|(at, _)| *at != missing);
@@ -207,14 +199,14 @@ mod tests {
     }
 
     #[test]
-    fn fragments_may_come_in_any_order() {
+    fn fragments_reassemble_in_any_order() {
         let made = datagram(5000);
         let frames: Vec<Vec<u8>> = made.packets(1).iter().rev().map(|packet| frame(packet)).collect();
         assert_eq!(datagrams(&frames), [made]);
     }
 
     #[test]
-    fn no_end_of_a_frame_is_too_early_for_the_reader() {
+    fn truncated_frames_do_not_panic() {
         let whole = frame(&datagram(40).packets(1)[0]);
         for end in 0..whole.len() {
             Reader::default().take(&whole[..end]);

@@ -1,4 +1,4 @@
-//! Capture files (pcap, Ethernet), as tcpdump and wireshark read them.
+//! Reads and writes Ethernet capture files in pcap format.
 
 use anyhow::{Context, Result, bail};
 use std::fs::File;
@@ -6,21 +6,20 @@ use std::io::{BufWriter, Write};
 use std::path::Path;
 use std::time::Duration;
 
-/// Microseconds, in the writer's byte order.
+/// Magic number for microsecond timestamps, in native byte order.
 const MAGIC: u32 = 0xa1b2_c3d4;
 const HEADER_BYTES: usize = 24;
 const RECORD_BYTES: usize = 16;
 const ETHERNET: u32 = 1;
-/// Segmentation offload makes frames far longer than a cable takes.
+/// Segmentation offload produces frames far larger than the MTU.
 pub const MAX_FRAME_BYTES: usize = 256 * 1024;
 
-/// Writes one.
 pub struct Writer {
     file: BufWriter<File>,
 }
 
 impl Writer {
-    /// Begins a file.
+    /// Creates the file and writes its header.
     pub fn create(path: &Path) -> Result<Self> {
         let mut file = BufWriter::new(File::create(path).with_context(|| format!("create {}", path.display()))?);
         file.write_all(&MAGIC.to_ne_bytes())?;
@@ -30,36 +29,35 @@ impl Writer {
         Ok(Self { file })
     }
 
-    /// Adds a frame.
     pub fn add(&mut self, at: Duration, frame: &[u8]) -> Result<()> {
-        let length = u32::try_from(frame.len()).context("a frame is never that long")?;
+        let length = u32::try_from(frame.len()).context("frame is too long")?;
         let seconds = u32::try_from(at.as_secs()).unwrap_or(u32::MAX);
         self.file.write_all(&[seconds, at.subsec_micros(), length, length].map(u32::to_ne_bytes).concat())?;
         Ok(self.file.write_all(frame)?)
     }
 
-    /// Gives everything to the file, so that it is good if this process ends now.
+    /// Flushes, so that the file is valid if the process is killed.
     pub fn flush(&mut self) -> Result<()> {
         Ok(self.file.flush()?)
     }
 }
 
-/// Every frame of a file. A last one that is cut off is left out, as with a capture that was killed.
+/// Reads all frames. A truncated last frame, as left by a killed capture, is skipped.
 pub fn read(path: &Path) -> Result<Vec<Vec<u8>>> {
     let bytes = std::fs::read(path).with_context(|| format!("read {}", path.display()))?;
-    frames(&bytes).with_context(|| format!("understand {}", path.display()))
+    frames(&bytes).with_context(|| format!("parse {}", path.display()))
 }
 
 fn frames(bytes: &[u8]) -> Result<Vec<Vec<u8>>> {
     let number = |at: usize| -> Option<u32> { Some(u32::from_ne_bytes(bytes.get(at..at + 4)?.try_into().ok()?)) };
     if number(0) != Some(MAGIC) || number(20) != Some(ETHERNET) {
-        bail!("this is no capture of Ethernet frames by a machine of this kind");
+        bail!("not an Ethernet pcap file in native byte order");
     }
     let (mut at, mut frames) = (HEADER_BYTES, Vec::new());
     while let Some(length) = number(at + 8) {
         let length = length as usize;
         if length > MAX_FRAME_BYTES {
-            bail!("a frame of {length} bytes at byte {at}");
+            bail!("invalid frame length {length} at offset {at}");
         }
         at += RECORD_BYTES;
         let Some(frame) = bytes.get(at..at + length) else { break };
@@ -74,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn frames_are_read_as_they_were_written_and_a_torn_one_is_left_out() {
+    fn frames_round_trip_and_truncated_one_is_skipped() {
         let path = std::env::temp_dir().join(format!("lvs-lab-pcap-{}", std::process::id()));
         let mut writer = Writer::create(&path).unwrap();
         writer.add(Duration::new(7, 5000), b"first").unwrap();

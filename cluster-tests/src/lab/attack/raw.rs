@@ -1,4 +1,4 @@
-//! Sending UDP in anybody's name: packets whose IP header is made here.
+//! Sends UDP with a spoofed source address through a raw socket.
 
 use super::packet::Datagram;
 use anyhow::{Context, Result};
@@ -7,17 +7,17 @@ use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroU32;
 use std::os::fd::OwnedFd;
 
-/// A raw socket of the host on which the caller stands.
+/// A raw socket on the caller's host.
 pub struct Sender {
     socket: OwnedFd,
-    /// Of the next datagram; not 0, for which the kernel would choose one for each fragment.
+    /// IP ID of the next datagram. Never 0, or the kernel would give each fragment a different ID.
     id: u16,
 }
 
 impl Sender {
     /// Needs CAP_NET_RAW.
     pub fn open() -> Result<Self> {
-        // IPPROTO_RAW: the header is in what is sent (raw(7)).
+        // With IPPROTO_RAW the caller supplies the IP header (raw(7)).
         let protocol = NonZeroU32::new(libc::IPPROTO_RAW.unsigned_abs());
         let protocol = protocol.map(rustix::net::Protocol::from_raw);
         let socket =
@@ -25,7 +25,7 @@ impl Sender {
         Ok(Self { socket, id: 1 })
     }
 
-    /// Sends one datagram, in fragments where it is long.
+    /// Sends one datagram, fragmented if necessary.
     pub fn send(&mut self, datagram: &Datagram) -> Result<()> {
         let to = SocketAddr::new(IpAddr::V4(*datagram.to.ip()), 0);
         for packet in datagram.packets(self.id) {

@@ -1,4 +1,4 @@
-//! `replay`: what was captured is sent once more, by somebody else or in the name of its sender.
+//! `replay`: resends captured traffic, with the original or another source address.
 
 use super::pace::Pace;
 use super::packet::{self, Packet};
@@ -12,21 +12,19 @@ use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::Path;
 use std::time::Duration;
 
-/// How long to wait for a server's answer to what was said again.
+/// Timeout for the server's response to a replayed connection.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// Only where agents speak; a capture holds the clients' requests too.
+/// Only agent traffic is replayed. A capture also contains client requests.
 const DOORS: [Door; 4] = Door::ALL;
 
-/// What to send again.
 #[derive(Debug)]
 pub struct Plan {
-    /// Source address of the datagrams; that of the capture where none is given.
+    /// Source address of the datagrams, if not the original one.
     pub from: Option<Ipv4Addr>,
-    /// Only this.
+    /// Restricts the replay to one endpoint.
     pub only: Option<Door>,
 }
 
-/// What was sent, and what came back.
 #[derive(Debug, Default)]
 pub struct Seen {
     datagrams: u64,
@@ -34,7 +32,7 @@ pub struct Seen {
     refused: u64,
     said: u64,
     heard: u64,
-    /// Connections that the server ended.
+    /// Connections that the server closed.
     closed: u64,
 }
 
@@ -45,7 +43,7 @@ impl fmt::Display for Seen {
     }
 }
 
-/// Sends the capture again: datagrams as fast as their receivers read, then connections one by one.
+/// Replays the datagrams as fast as the receivers read them, then the connections one by one.
 pub fn run(path: &Path, plan: &Plan) -> Result<Seen> {
     let packets = packet::read_all(&pcap::read(path)?);
     let mut seen = Seen::default();

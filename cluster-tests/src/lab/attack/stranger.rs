@@ -1,4 +1,5 @@
-//! TLS as anyone speaks it who has no certificate and believes any server: the way to parsers that stand behind the handshake.
+//! A TLS client without a certificate that trusts any server, to reach the parsers behind the
+//! handshake.
 
 use anyhow::{Context, Result};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -7,7 +8,7 @@ use rustls::{ClientConfig, ClientConnection, DigitallySignedStruct, SignatureSch
 use std::net::TcpStream;
 use std::sync::Arc;
 
-/// The name that nodes' certificates bear.
+/// The server name in node certificates.
 pub const SERVER_NAME: &str = "node.lvs-agent";
 
 #[derive(Debug)]
@@ -48,27 +49,26 @@ impl ServerCertVerifier for BelievesAll {
     }
 }
 
-/// What every connection of a stranger begins with.
 #[derive(Clone)]
 pub struct Stranger(Arc<ClientConfig>);
 
 impl Stranger {
-    /// One without a certificate.
     pub fn new() -> Result<Self> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let config = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&rustls::version::TLS13])
-            .context("speak TLS 1.3")?
+            .context("configure TLS 1.3")?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(BelievesAll))
             .with_no_client_auth();
         Ok(Self(Arc::new(config)))
     }
 
-    /// A stream whose handshake happens with the first byte written or read; it ends when the socket's deadlines do.
+    /// Wraps `socket` in TLS. The handshake runs on the first read or write, under the socket's
+    /// timeouts.
     pub fn speak(&self, socket: TcpStream) -> Result<StreamOwned<ClientConnection, TcpStream>> {
-        let name = ServerName::try_from(SERVER_NAME).context("name the server")?;
-        let connection = ClientConnection::new(self.0.clone(), name).context("begin TLS")?;
+        let name = ServerName::try_from(SERVER_NAME).context("parse the server name")?;
+        let connection = ClientConnection::new(self.0.clone(), name).context("create the TLS client")?;
         Ok(StreamOwned::new(connection, socket))
     }
 }

@@ -1,29 +1,27 @@
-//! TCP connections out of the segments of a capture: what each side said, in order.
+//! Reassembles TCP streams from the segments of a capture.
 
 use super::packet::{Packet, Segment};
 use std::collections::BTreeMap;
 use std::net::SocketAddrV4;
 
-/// Farther ahead than this a segment belongs to something else.
+/// A segment further ahead than this belongs to another connection.
 const WINDOW_BYTES: u32 = 64 * 1024 * 1024;
 
 /// One direction of a connection.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Side {
-    /// Number of the first byte.
+    /// Sequence number of the first byte.
     base: Option<u32>,
-    /// Bytes by how far they are from the first.
+    /// Payloads by offset from the first byte.
     parts: BTreeMap<u32, Vec<u8>>,
 }
 
-/// One connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Conversation {
-    /// Who connected; where the capture began later, who has the higher port.
+    /// The initiator or, if the capture missed the SYN, the side with the higher port.
     pub client: SocketAddrV4,
-    /// To whom.
     pub server: SocketAddrV4,
-    /// The capture has its beginning.
+    /// True if the capture contains the SYN.
     pub from_start: bool,
     up: Side,
     down: Side,
@@ -37,14 +35,14 @@ impl Side {
         if segment.body.is_empty() || offset > WINDOW_BYTES {
             return;
         }
-        // What was sent again may be longer than at first.
+        // A retransmission may be longer than the original.
         let part = self.parts.entry(offset).or_default();
         if segment.body.len() > part.len() {
             part.clone_from(&segment.body);
         }
     }
 
-    /// Everything that was seen, each byte once; gaps are closed up.
+    /// The captured bytes in order, without duplicates. Gaps are skipped.
     fn bytes(&self) -> Vec<u8> {
         let (mut bytes, mut next) = (Vec::new(), 0u32);
         for (&offset, part) in &self.parts {
@@ -59,18 +57,16 @@ impl Side {
 }
 
 impl Conversation {
-    /// What the client said.
     pub fn said(&self) -> Vec<u8> {
         self.up.bytes()
     }
 
-    /// What the server said.
     pub fn answered(&self) -> Vec<u8> {
         self.down.bytes()
     }
 }
 
-/// The connections of a capture, in the order in which they are first seen.
+/// Returns the connections of a capture, in order of first appearance.
 pub fn conversations(packets: &[Packet]) -> Vec<Conversation> {
     let mut all: Vec<Conversation> = Vec::new();
     let mut latest: BTreeMap<(SocketAddrV4, SocketAddrV4), usize> = BTreeMap::new();
@@ -104,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_sent_twice_and_out_of_order_is_read_once_and_in_order() {
+    fn duplicate_and_reordered_segments_are_merged() {
         let first = u32::MAX - 2;
         let packets = [
             segment(true, first, "s", ""),
@@ -122,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_that_is_used_again_makes_another_connection() {
+    fn reused_port_starts_a_new_connection() {
         let packets = [
             segment(true, 100, "s", ""),
             segment(true, 101, "a", "one"),
@@ -134,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_seen_from_its_middle_on_has_its_client_by_the_port() {
+    fn client_is_guessed_by_port_without_a_syn() {
         let packets = [segment(false, 7, "a", "answer"), segment(true, 3, "a", "question")];
         let [conversation] = &conversations(&packets)[..] else { panic!("one connection") };
         assert!(!conversation.from_start);

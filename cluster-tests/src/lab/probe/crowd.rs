@@ -1,4 +1,4 @@
-//! `probe tcp --connections`: many echo connections, each of which says something now and then, by one event loop.
+//! `probe tcp --connections`: many echo connections on one event loop, each sending periodically.
 
 use super::Plan;
 use super::early;
@@ -18,9 +18,9 @@ use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::time::Duration;
 
-/// From one new connection to the next: 2000 a second.
+/// Interval between new connections: 2000 a second.
 const PACE: Duration = Duration::from_micros(500);
-/// What the process has open besides.
+/// File descriptors needed besides the connections.
 const OTHER_FILES: u64 = 64;
 
 /// How a connection was lost.
@@ -28,9 +28,9 @@ const OTHER_FILES: u64 = 64;
 enum Loss {
     /// Refused or reset.
     Reset,
-    /// Closed by the other side.
+    /// Closed by the peer.
     Closed,
-    /// What was sent, or the request to connect, was not answered in time.
+    /// A message or the connect timed out.
     Unanswered,
 }
 
@@ -43,7 +43,6 @@ impl Loss {
     }
 }
 
-/// What the probe saw.
 #[derive(Debug)]
 pub struct Seen {
     connections: usize,
@@ -68,7 +67,7 @@ struct Line {
     /// `None` once it is lost.
     socket: Option<OwnedFd>,
     connected: bool,
-    /// Bytes of the last message that have not come back, and when it was sent.
+    /// Bytes of the last message that have not been echoed, and when it was sent.
     awaited: usize,
     asked: Duration,
     sent: u64,
@@ -78,13 +77,14 @@ struct Line {
     lost: Option<(Duration, Loss)>,
 }
 
-/// Opens so many connections, from these addresses in turn if there are any; each sends a message every `plan.every`. Waits for the last echoes.
+/// Opens the connections, rotating through the source addresses in `from`. Each sends a message
+/// every `plan.every`. Waits for the last echoes.
 pub fn run(TcpTarget(address): TcpTarget, connections: u32, from: &[IpAddr], plan: &Plan) -> Result<Seen> {
     open_files::allow(u64::from(connections) + OTHER_FILES);
     let count = usize::try_from(connections)?;
     let mut waker = Waker::new()?;
     let mut lines: Vec<Line> = Vec::with_capacity(count);
-    // All have the same interval, so that whoever's turn was first is next.
+    // All connections have the same interval, so a FIFO keeps them in deadline order.
     let mut turns: VecDeque<(Duration, usize)> = VecDeque::with_capacity(count);
     let start = ticks::now();
     let mut stop = start + plan.span;
@@ -137,7 +137,7 @@ pub fn run(TcpTarget(address): TcpTarget, connections: u32, from: &[IpAddr], pla
     })
 }
 
-/// A line for each connection that was lost: when, which one, how, and what it had sent and heard.
+/// Logs each lost connection: time, index, cause, and messages sent and echoed.
 fn write_log(path: &Path, start: Duration, lines: &[Line]) -> Result<()> {
     let mut log = BufWriter::new(std::fs::File::create(path)?);
     for (nth, line) in lines.iter().enumerate() {
@@ -152,7 +152,7 @@ impl Line {
     fn open(to: SocketAddr, from: Option<IpAddr>, now: Duration, key: usize, waker: &Waker) -> Result<Self> {
         let family = if to.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
         let socket = socket_with(family, SocketType::STREAM, SocketFlags::NONBLOCK | SocketFlags::CLOEXEC, None)
-            .context("create a socket (more connections than files may be open?)")?;
+            .context("create a socket (is the open file limit too low?)")?;
         if let Some(from) = from {
             rustix::net::bind(&socket, &SocketAddr::new(from, 0)).with_context(|| format!("connect from {from}"))?;
         }
@@ -168,7 +168,7 @@ impl Line {
         Ok(line)
     }
 
-    /// Something is due from the other side.
+    /// Returns true while a connect or an echo is outstanding.
     fn waits(&self) -> bool {
         self.socket.is_some() && (!self.connected || self.awaited > 0)
     }
@@ -180,17 +180,17 @@ impl Line {
         (self.socket, self.lost) = (None, Some((now, loss)));
     }
 
-    /// Sends a message, unless it still waits.
+    /// Sends a message, unless an echo is outstanding.
     fn say(&mut self, now: Duration) {
         let Some(socket) = self.socket.as_ref().filter(|_| !self.waits()) else { return };
         match rustix::net::send(socket, &MESSAGE, rustix::net::SendFlags::NOSIGNAL) {
-            // Nothing else is in the socket's buffer, which has room for more than that.
+            // The socket buffer is empty, so the write is complete.
             Ok(count) => (self.awaited, self.asked, self.sent) = (count, now, self.sent + 1),
             Err(error) => self.lose(now, Loss::of(error)),
         }
     }
 
-    /// The socket stirred: it is connected, or something came back.
+    /// Handles readiness: the connect finished, or data arrived.
     fn stir(&mut self, key: u64, waker: &Waker) -> Result<()> {
         let Some(socket) = &self.socket else { return Ok(()) };
         let now = ticks::now();
@@ -227,7 +227,7 @@ mod tests {
     use std::net::{Ipv4Addr, TcpListener};
 
     #[test]
-    fn it_tells_connections_that_live_from_those_that_were_closed() {
+    fn counts_live_and_closed_connections() {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let target = TcpTarget(listener.local_addr().unwrap());
         let server = std::thread::spawn(move || {

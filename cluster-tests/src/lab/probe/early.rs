@@ -1,4 +1,4 @@
-//! Ending before the time is up: SIGTERM asks a probe or a watch to stop there and tell what it has seen.
+//! Handles SIGTERM, which makes a probe or watcher stop early and print its results.
 
 use anyhow::{Context, Result};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,7 +9,7 @@ extern "C" fn note(_: libc::c_int) {
     ASKED.store(true, Ordering::Relaxed);
 }
 
-/// From here on SIGTERM is heard; it interrupts a wait.
+/// Installs the SIGTERM handler. The signal interrupts a wait.
 pub fn listen() -> Result<()> {
     // SAFETY: plain data for which zeroes are valid, and a handler that only stores a flag.
     let done = unsafe {
@@ -17,10 +17,10 @@ pub fn listen() -> Result<()> {
         action.sa_sigaction = note as *const () as libc::sighandler_t;
         libc::sigaction(libc::SIGTERM, &raw const action, std::ptr::null_mut())
     };
-    if done == 0 { Ok(()) } else { Err(std::io::Error::last_os_error()).context("listen for SIGTERM") }
+    if done == 0 { Ok(()) } else { Err(std::io::Error::last_os_error()).context("install the SIGTERM handler") }
 }
 
-/// True once it has come.
+/// Returns true once SIGTERM has arrived.
 pub fn asked() -> bool {
     ASKED.load(Ordering::Relaxed)
 }

@@ -1,4 +1,4 @@
-//! `probe http`: an open loop of requests, each on a new connection started when it is due, thousands in flight if need be.
+//! `probe http`: an open-loop load generator. Each request starts on schedule on a new connection.
 
 use super::Plan;
 use super::early;
@@ -16,10 +16,9 @@ use std::io::{BufWriter, Write};
 use std::os::fd::OwnedFd;
 use std::time::Duration;
 
-/// Longest answer that is looked at.
+/// Largest response that is read.
 const ANSWER_MAX: usize = 64 * 1024;
 
-/// What became of one request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Fate {
     Answered(String),
@@ -31,11 +30,10 @@ struct Request {
     socket: Option<OwnedFd>,
     asked: bool,
     heard: Vec<u8>,
-    /// Once known: when, and what.
+    /// The outcome and its time, once known.
     fate: Option<(Duration, Fate)>,
 }
 
-/// What the probe saw.
 #[derive(Debug)]
 pub struct Seen {
     sent: usize,
@@ -60,7 +58,7 @@ impl fmt::Display for Seen {
     }
 }
 
-/// Sends requests as planned and waits for the last answer or its timeout.
+/// Sends the scheduled requests and waits for the last response or its timeout.
 pub fn run(target: &HttpTarget, plan: &Plan) -> Result<Seen> {
     let mut waker = Waker::new()?;
     let mut requests: Vec<Request> = Vec::new();
@@ -79,7 +77,7 @@ pub fn run(target: &HttpTarget, plan: &Plan) -> Result<Seen> {
             requests.push(begin(target, now, key, &waker)?);
             open.push_back(key);
         }
-        // Requests time out in the order they were started, so only the front of the queue has to be looked at.
+        // Requests time out in start order, so only the front of the queue needs checking.
         while let Some(&key) = open.front() {
             let request = &mut requests[key];
             let late = now >= request.start + plan.timeout;
@@ -158,8 +156,8 @@ impl Request {
         self.socket = None;
     }
 
-    /// The socket stirred: ask if we have not asked, else listen. An answered request keeps its socket until the server
-    /// has closed, so that the client collects no TIME_WAIT and IPVS sees an orderly end.
+    /// Handles readiness: sends the request, or reads the response. The socket stays open until the
+    /// server closes it, so that the client has no TIME_WAIT and IPVS sees an orderly close.
     fn stir(&mut self, target: &HttpTarget, key: u64, waker: &Waker) -> Result<()> {
         let Some(socket) = &self.socket else { return Ok(()) };
         if !self.asked {
@@ -197,7 +195,7 @@ impl Request {
     }
 }
 
-/// The fate that an answer means, once enough of it has come.
+/// Classifies a response, or returns `None` if it is incomplete.
 fn read_answer(heard: &[u8], ended: bool) -> Option<Fate> {
     let cut = heard.windows(4).position(|end| end == b"\r\n\r\n");
     let Some(cut) = cut else {
@@ -245,7 +243,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_counts_once_its_body_is_complete() {
+    fn response_counts_once_its_body_is_complete() {
         let whole = b"HTTP/1.0 200 OK\r\nContent-Length: 3\r\n\r\nr1\n";
         assert_eq!(read_answer(whole, false), Some(Fate::Answered("r1".into())));
         assert_eq!(read_answer(&whole[..whole.len() - 1], false), None);
@@ -255,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn another_status_than_200_is_a_failure() {
+    fn status_other_than_200_fails() {
         assert_eq!(read_answer(b"HTTP/1.1 503 No\r\nContent-Length: 0\r\n\r\n", false), Some(Fate::Failed("status")));
         assert_eq!(read_answer(b"", true), Some(Fate::Failed("closed")));
     }

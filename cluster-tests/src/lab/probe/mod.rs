@@ -1,4 +1,4 @@
-//! The prober: what a client of the cluster sees, request by request.
+//! Probes that measure the cluster from a client's point of view.
 
 pub mod crowd;
 pub mod early;
@@ -13,21 +13,21 @@ pub mod waker;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// When to send, for how long, and how long to wait for each answer.
+/// A probe's schedule.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// From one start to the next, whatever became of the last.
+    /// Interval between requests, regardless of earlier responses.
     pub every: Duration,
-    /// How long to go on starting.
+    /// How long to keep sending.
     pub span: Duration,
-    /// Patience with one request.
+    /// Timeout of one request.
     pub timeout: Duration,
-    /// One line for each request.
+    /// File that gets one line per request.
     pub log: Option<PathBuf>,
 }
 
 impl Plan {
-    /// How many requests fit.
+    /// Number of requests in the schedule.
     pub fn count(&self) -> u32 {
         let every = self.every.as_nanos().max(1);
         u32::try_from(self.span.as_nanos().div_ceil(every)).unwrap_or(u32::MAX)

@@ -1,17 +1,16 @@
-//! The longest gap between answers (pure).
+//! Finds the longest gap between responses.
 
 use std::time::Duration;
 
-/// Longest stretch without an answer, and when it began; both counted from the start of the probe.
+/// A period without a response. Times are relative to the start of the probe.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Gap {
-    /// How long.
     pub length: Duration,
-    /// When the last answer before it came.
+    /// Time of the last response before the gap.
     pub at: Duration,
 }
 
-/// Watches answers go by.
+/// Tracks the longest gap.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Outage {
     last: Duration,
@@ -19,7 +18,7 @@ pub struct Outage {
 }
 
 impl Outage {
-    /// An answer came at `at`; answers are told in the order they came.
+    /// Records a response. Calls must be in time order.
     pub fn answered(&mut self, at: Duration) {
         let length = at.saturating_sub(self.last);
         if length > self.longest.length {
@@ -28,7 +27,7 @@ impl Outage {
         self.last = self.last.max(at);
     }
 
-    /// The probe is over: what is missing up to `end` counts too.
+    /// Ends the measurement. The time from the last response to `end` counts as a gap.
     pub fn end(mut self, end: Duration) -> Gap {
         self.answered(end);
         self.longest
@@ -44,7 +43,7 @@ mod tests {
     }
 
     #[test]
-    fn the_time_before_the_first_and_after_the_last_answer_counts() {
+    fn gaps_at_start_and_end_count() {
         assert_eq!(Outage::default().end(ms(900)), Gap { length: ms(900), at: ms(0) });
         let mut late = Outage::default();
         [ms(300), ms(310), ms(400)].into_iter().for_each(|at| late.answered(at));
@@ -53,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_gap_in_the_middle_is_found() {
+    fn longest_gap_in_the_middle_is_found() {
         let mut outage = Outage::default();
         [5, 10, 15, 165, 170].into_iter().for_each(|at| outage.answered(ms(at)));
         assert_eq!(outage.end(ms(175)), Gap { length: ms(150), at: ms(15) });

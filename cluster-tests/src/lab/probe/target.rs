@@ -1,4 +1,5 @@
-//! Where a probe goes: `http://IP[:PORT]/PATH` or `IP:PORT`. Names are refused: the lab has no resolver.
+//! Parses probe targets: `http://IP[:PORT]/PATH` or `IP:PORT`. The lab has no DNS, only its host
+//! names.
 
 use super::super::hosts::Host;
 use std::net::{IpAddr, SocketAddr};
@@ -7,7 +8,6 @@ use std::str::FromStr;
 /// Target of `probe http`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpTarget {
-    /// Where to connect.
     pub address: SocketAddr,
     /// The request, ready to send.
     pub request: Vec<u8>,
@@ -31,7 +31,7 @@ fn address(authority: &str, default_port: Option<u16>) -> Result<SocketAddr, Str
     let bare = authority.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
     let (host, port) = match (bare, authority.rsplit_once(':')) {
         (Some(inner), _) => (inner, default_port),
-        (None, Some((host, port))) => (host, Some(port.parse().map_err(|_| format!("{port:?} is no port"))?)),
+        (None, Some((host, port))) => (host, Some(port.parse().map_err(|_| format!("{port:?} is not a port"))?)),
         (None, None) => (authority, default_port),
     };
     let port = port.ok_or_else(|| format!("{authority:?} lacks a port: write HOST:PORT"))?;
@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn urls_with_and_without_port_and_path_are_understood() {
+    fn port_and_path_are_optional() {
         for (url, address, path) in [
             ("http://10.0.0.100/", "10.0.0.100:80", "GET / "),
             ("http://10.0.0.100", "10.0.0.100:80", "GET / "),
@@ -81,10 +81,10 @@ mod tests {
     }
 
     #[test]
-    fn names_and_missing_ports_are_refused_with_a_reason() {
+    fn names_and_missing_ports_are_rejected() {
         assert!("http://example/".parse::<HttpTarget>().unwrap_err().contains("neither an IP address"));
         assert!("https://10.0.0.1/".parse::<HttpTarget>().unwrap_err().contains("http://"));
         assert!("10.0.0.1".parse::<TcpTarget>().unwrap_err().contains("lacks a port"));
-        assert!("10.0.0.1:x".parse::<TcpTarget>().unwrap_err().contains("no port"));
+        assert!("10.0.0.1:x".parse::<TcpTarget>().unwrap_err().contains("not a port"));
     }
 }

@@ -1,4 +1,4 @@
-//! `probe tcp`: one long-lived echo connection, and the longest time it was silent.
+//! `probe tcp`: measures the longest stall of one long-lived echo connection.
 
 use super::Plan;
 use super::early;
@@ -15,21 +15,19 @@ use std::io::Write;
 use std::os::fd::OwnedFd;
 use std::time::Duration;
 
-/// What is sent, and comes back.
 pub(super) const MESSAGE: [u8; 32] = *b"lvs-lab probe: are you there? .\n";
 
-/// How the connection stood at the end.
+/// The connection's state at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// Everything that was sent came back.
+    /// Every message was echoed.
     Alive,
-    /// Refused, reset or closed by the other side.
+    /// Refused, reset or closed by the peer.
     Reset,
-    /// Something sent did not come back in time.
+    /// An echo timed out.
     Timeout,
 }
 
-/// What the probe saw.
 #[derive(Debug)]
 pub struct Seen {
     sent: u64,
@@ -52,14 +50,15 @@ impl fmt::Display for Seen {
 struct Line {
     socket: OwnedFd,
     connected: bool,
-    /// Bytes handed to the kernel and bytes that came back.
+    /// Bytes written and bytes echoed.
     out: u64,
     back: u64,
-    /// Bytes that are due and that the kernel has not taken yet.
+    /// Bytes that are due but not written yet.
     rest: usize,
 }
 
-/// Sends a message every `plan.every`, on one connection, until the time is up or it is asked to end. Waits for the last echo.
+/// Sends a message every `plan.every` until the schedule ends or SIGTERM arrives. Waits for the
+/// last echo.
 pub fn run(TcpTarget(address): TcpTarget, plan: &Plan) -> Result<Seen> {
     let family = if address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
     let socket =
@@ -134,8 +133,8 @@ pub fn run(TcpTarget(address): TcpTarget, plan: &Plan) -> Result<Seen> {
 }
 
 impl Line {
-    /// Sends what is due; false when the connection is broken. A full socket buffer is no error: the message counts as
-    /// sent and goes out as soon as there is room.
+    /// Writes the pending bytes, and returns false if the connection is broken. If the socket
+    /// buffer is full, the rest is written later and still counts as sent.
     fn say(&mut self) -> bool {
         while self.rest > 0 {
             let part = &MESSAGE[MESSAGE.len() - ((self.rest - 1) % MESSAGE.len() + 1)..];
@@ -151,7 +150,7 @@ impl Line {
         true
     }
 
-    /// Bytes that came back just now; an error when the other side has gone.
+    /// Reads the available bytes and returns their count. Fails if the peer has closed.
     fn hear(&mut self) -> Result<u64, ()> {
         let mut buffer = [0u8; 4096];
         let mut total = 0;

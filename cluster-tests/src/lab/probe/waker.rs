@@ -1,4 +1,4 @@
-//! Waiting for sockets until an exact moment: an epoll and a timer set to an absolute time.
+//! Waits for sockets until an absolute deadline, using epoll and a timerfd.
 
 use anyhow::{Context, Result};
 use rustix::event::epoll::{self, EventData, EventFlags};
@@ -8,8 +8,8 @@ use std::time::Duration;
 
 const TIMER: u64 = u64::MAX;
 
-/// An epoll that also wakes at a given moment of [`super::super::ticks::now`]. epoll's own timeout is in whole
-/// milliseconds and relative; a probe must start its requests at the moment they are due.
+/// An epoll with a deadline on the lab's monotonic clock. epoll's own timeout is relative and in
+/// whole milliseconds, which is too coarse for a probe's schedule.
 pub struct Waker {
     poll: OwnedFd,
     timer: OwnedFd,
@@ -17,7 +17,6 @@ pub struct Waker {
 }
 
 impl Waker {
-    /// A waker that watches nothing yet.
     pub fn new() -> Result<Self> {
         let poll = epoll::create(epoll::CreateFlags::CLOEXEC).context("create an epoll")?;
         let timer = timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC)
@@ -26,19 +25,19 @@ impl Waker {
         Ok(Self { poll, timer, events: Vec::with_capacity(256) })
     }
 
-    /// Watches a socket under a key.
+    /// Registers a socket under `key`.
     pub fn add(&self, socket: impl AsFd, key: u64, flags: EventFlags) -> Result<()> {
         epoll::add(&self.poll, socket, EventData::new_u64(key), flags).context("watch a socket")
     }
 
-    /// Watches for something else on a socket.
+    /// Changes the events that a socket is registered for.
     pub fn change(&self, socket: impl AsFd, key: u64, flags: EventFlags) -> Result<()> {
         epoll::modify(&self.poll, socket, EventData::new_u64(key), flags).context("watch a socket")
     }
 
-    /// Sleeps until a socket stirs or `due` has come; the keys of the sockets that stirred.
+    /// Sleeps until a socket is ready or `due` is reached. Returns the keys of the ready sockets.
     pub fn sleep_until(&mut self, due: Duration) -> Result<Vec<u64>> {
-        // A timer set to zero would be switched off.
+        // A zero deadline would disarm the timer.
         let due = due.max(Duration::from_nanos(1));
         let at = Timespec { tv_sec: i64::try_from(due.as_secs())?, tv_nsec: i64::from(due.subsec_nanos()) };
         let spec = Itimerspec { it_interval: Timespec { tv_sec: 0, tv_nsec: 0 }, it_value: at };
