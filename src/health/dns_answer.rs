@@ -1,4 +1,4 @@
-//! Compares a DNS record with the `answer` of a check, both as zone files write them (RFC 1035 §5.1). Pure.
+//! Compares a DNS record with the `answer` of a check, both in zone-file syntax (RFC 1035 §5.1).
 
 use std::net::IpAddr;
 

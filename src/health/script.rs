@@ -107,7 +107,7 @@ impl ScriptRun {
 /// The runner's first message: success, or its startup error.
 pub type RunnerReady = Result<(), String>;
 
-/// How a script ended.
+/// The outcome of a script run.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum ScriptEnd {
     Exited(i32),

@@ -37,7 +37,8 @@ pub fn argument(file: &[u8]) -> FileValue<String> {
     argument.ok_or_else(|| format!("an argument: one line of UTF-8 without control characters, 1 to {MAX_ARG_BYTES} bytes"))
 }
 
-/// The body of an HTTP request. A single line loses its line end, which would spoil a form's last value.
+/// The body of an HTTP request. A single line loses its line end, which would corrupt a form's last
+/// value.
 pub fn body(file: &[u8]) -> FileValue<String> {
     let whole = without_bom(file);
     let line = without_line_ends(whole);

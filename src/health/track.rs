@@ -1,70 +1,64 @@
-//! What the looks at a node's tracks come to: which fail, and what that leaves of its fitness, or makes of its priority by VRRP. Pure.
+//! Turns the poll results of this node's tracks into their effect on its fitness or VRRP priority.
 
 use super::hysteresis::{Grade, Hysteresis};
 use crate::model::{Fitness, Track, TrackName, VipGroup, VipName};
 use std::collections::BTreeMap;
 
-/// The result of one look.
+/// The result of polling a track once.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Look {
-    /// It is as it should be.
     Passed,
-    /// It is not, and why.
     Failed(String),
-    /// A file holds this number.
+    /// The number in the tracked file.
     Number(i64),
-    /// It could not be looked at just now.
+    /// The poll could not run just now.
     NotAsked,
 }
 
-/// keepalived takes a router for faulty that loses more of its priority than this by one track.
+/// keepalived treats a larger priority loss from one track as a fault.
 const MOST_LOST: i64 = 253;
 
-/// Whether a track passes.
+/// The state of a track.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum TrackFinding {
-    /// It does.
     Passes {
-        /// What that adds to the priority by VRRP.
+        /// The change to the VRRP priority.
         adds: i64,
     },
-    /// It does not.
     Fails {
-        /// What the fitness loses; `None`: all but the last resort.
+        /// The fitness lost. `None` leaves only the last-resort fitness.
         cost: Option<u64>,
-        /// What that adds to the priority by VRRP: less than nothing, or nothing.
+        /// The change to the VRRP priority: zero or negative.
         adds: i64,
-        /// The reason.
         why: String,
     },
 }
 
-/// What is known of each track; one that is absent has not been looked at often enough.
+/// The state of each track. A track without a first result is absent.
 pub type TrackFindings = BTreeMap<TrackName, TrackFinding>;
 
-/// Follows one track.
+/// Applies hysteresis and weights to the polls of one track.
 #[derive(Clone, Debug)]
 pub struct Tracker {
     track: Track,
     hysteresis: Hysteresis,
-    /// What the last look that passed said.
+    /// The state according to the last passing poll.
     passed: TrackFinding,
-    /// What the last look that failed said.
+    /// The state according to the last failing poll.
     failed: TrackFinding,
 }
 
 impl Tracker {
-    /// Nothing is known of it yet.
     pub fn new(track: Track) -> Self {
         let failed = TrackFinding::Fails { cost: None, adds: 0, why: String::new() };
         Self { track, hysteresis: Hysteresis::default(), passed: TrackFinding::Passes { adds: 0 }, failed }
     }
 
-    /// Takes the result of one more look.
+    /// Records one poll result.
     pub fn step(&mut self, look: Look) {
         let (weight, reverse) = (self.track.signed_weight(), self.track.reverse);
         let look = match look {
-            Look::Passed if reverse => Look::Failed("it passes, which `reverse` has count as a failure".to_owned()),
+            Look::Passed if reverse => Look::Failed("it passes, and `reverse` is set".to_owned()),
             Look::Failed(_) if reverse => Look::Passed,
             look => look,
         };
@@ -74,8 +68,8 @@ impl Tracker {
             Look::NotAsked => None,
             Look::Failed(why) => Some(fails(weight, weight.map_or(0, |weight| weight.min(0)), why)),
             Look::Number(number) => Some(match weight.map(|weight| number.saturating_mul(weight)) {
-                None if (number != 0) != reverse => fails(None, 0, format!("its number is {number}")),
-                Some(adds) if adds < 0 => fails(Some(adds), adds, format!("its number is {number}")),
+                None if (number != 0) != reverse => fails(None, 0, format!("file contains {number}")),
+                Some(adds) if adds < 0 => fails(Some(adds), adds, format!("file contains {number}")),
                 adds => TrackFinding::Passes { adds: adds.unwrap_or(0) },
             }),
         };
@@ -93,7 +87,7 @@ impl Tracker {
         self.hysteresis = self.hysteresis.after(grade, self.track.fall, self.track.rise);
     }
 
-    /// What is known of it; `None` before it is known.
+    /// The current state, or `None` before the first result.
     pub fn finding(&self) -> Option<TrackFinding> {
         match self.hysteresis {
             Hysteresis::Unknown | Hysteresis::Doubtful(_) => None,
@@ -103,8 +97,8 @@ impl Tracker {
     }
 }
 
-/// For each of the groups that tracks speak against: what they leave of the fitness, and the reasons. By VRRP only those count that leave none: what the others cost is
-/// said by [`added`].
+/// The remaining fitness and the reasons for each group that has failing tracks. For a VRRP group
+/// only outright faults count here; weights go through [`priority_delta_of`].
 pub fn tracked<'a>(
     tracks: &[Track],
     findings: &TrackFindings,
@@ -130,8 +124,9 @@ pub fn tracked<'a>(
     groups.filter_map(of_group).collect()
 }
 
-/// What tracks add to this node's priority by VRRP, as `weight` of keepalived.conf(5) does. One of which nothing is known yet counts as if it failed, so that an agent that
-/// has just started takes no group by it.
+/// The change that tracks make to this node's VRRP priority, as with `weight` in
+/// keepalived.conf(5). A track without a result counts as failing, so that a starting agent does
+/// not take a group because of it.
 pub fn added<'a>(tracks: impl Iterator<Item = &'a Track>, findings: &TrackFindings) -> i64 {
     let of_track = |track: &Track| match findings.get(&track.name) {
         Some(TrackFinding::Passes { adds } | TrackFinding::Fails { adds, .. }) => *adds,
@@ -178,47 +173,47 @@ mod tests {
     }
 
     #[test]
-    fn a_track_fails_after_fall_and_passes_after_rise() {
+    fn track_follows_fall_and_rise() {
         let (passed, failed) = (Look::Passed, Look::Failed("exit 2".to_owned()));
         let looks = [&passed, &failed, &failed, &passed, &Look::NotAsked, &passed].map(Look::clone);
         let findings: Vec<_> = (0..=looks.len()).map(|count| after(Some(-20), &looks[..count])).collect();
         let down = fails(Some(20), -20, "exit 2");
         assert_eq!(findings, [None, passes(0), passes(0), down.clone(), down.clone(), down, passes(0)]);
         assert_eq!(after(None, std::slice::from_ref(&failed)), None);
-        // The sign makes no difference to the fitness, but to a priority.
+        // The sign affects the VRRP priority but not the fitness.
         assert_eq!(after(Some(20), &[failed.clone(), failed]), fails(Some(20), 0, "exit 2"));
         assert_eq!(after(Some(20), &[Look::Passed]), passes(20));
     }
 
     #[test]
-    fn a_track_that_is_reversed_has_its_weight_with_the_other_sign_as_keepalived_has_it() {
+    fn reverse_flips_the_weight_like_keepalived() {
         let after = |weight, look: &Look| {
             let mut tracker = Tracker::new(Track { reverse: true, ..track("a", weight, &[]) });
             (0..2).for_each(|_| tracker.step(look.clone()));
             tracker.finding()
         };
         let (passed, failed) = (Look::Passed, Look::Failed("exit 2".to_owned()));
-        let why = "it passes, which `reverse` has count as a failure";
+        let why = "it passes, and `reverse` is set";
         assert_eq!([after(None, &passed), after(None, &failed)], [fails(None, 0, why), passes(0)]);
         assert_eq!([after(Some(10), &passed), after(Some(10), &failed)], [fails(Some(10), -10, why), passes(0)]);
         assert_eq!([after(Some(-10), &passed), after(Some(-10), &failed)], [fails(Some(10), 0, why), passes(10)]);
-        let zero = fails(None, 0, "its number is 0");
+        let zero = fails(None, 0, "file contains 0");
         assert_eq!([after(None, &Look::Number(0)), after(None, &Look::Number(3))], [zero, passes(0)]);
-        assert_eq!(after(Some(5), &Look::Number(3)), fails(Some(15), -15, "its number is 3"));
+        assert_eq!(after(Some(5), &Look::Number(3)), fails(Some(15), -15, "file contains 3"));
     }
 
     #[test]
-    fn a_number_is_multiplied_by_the_weight_and_fails_where_that_is_below_nothing() {
+    fn number_times_weight_fails_if_negative() {
         let number = |weight, number| after(weight, &[Look::Number(number), Look::Number(number)]);
         assert_eq!((number(None, 0), number(Some(5), 7), number(Some(-5), 0)), (passes(0), passes(35), passes(0)));
-        assert_eq!(number(None, 3), fails(None, 0, "its number is 3"));
-        assert_eq!(number(Some(-5), 7), fails(Some(35), -35, "its number is 7"));
-        assert_eq!(number(Some(5), -7), fails(Some(35), -35, "its number is -7"));
-        assert_eq!(number(Some(-999), i64::MAX), fails(Some(1 << 63), i64::MIN, "its number is 9223372036854775807"));
+        assert_eq!(number(None, 3), fails(None, 0, "file contains 3"));
+        assert_eq!(number(Some(-5), 7), fails(Some(35), -35, "file contains 7"));
+        assert_eq!(number(Some(5), -7), fails(Some(35), -35, "file contains -7"));
+        assert_eq!(number(Some(-999), i64::MAX), fails(Some(1 << 63), i64::MIN, "file contains 9223372036854775807"));
     }
 
     #[test]
-    fn costs_add_up_for_the_groups_that_they_concern_and_leave_the_last_resort() {
+    fn costs_add_up_per_group_down_to_last_resort() {
         let tracks =
             [track("a", Some(-200), &[]), track("b", Some(-300), &["web"]), track("c", None, &["db"]), track("d", None, &[])];
         let finding = |cost, why: &str| TrackFinding::Fails { cost, adds: 0, why: why.to_owned() };
@@ -242,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn by_vrrp_a_weight_changes_the_priority_and_a_track_without_one_is_a_fault() {
+    fn vrrp_weight_changes_priority_and_no_weight_is_a_fault() {
         let tracks = [track("a", Some(-10), &[]), track("b", Some(30), &[]), track("c", None, &[]), track("d", Some(-254), &[])];
         let group = VipGroup { vrrp: Some(VrrpInstance::new(51)), ..vip("web", 1) };
         let after = |look: &Look| -> TrackFindings {
@@ -251,7 +246,7 @@ mod tests {
         };
         let come_to =
             |findings: &TrackFindings| (added(tracks[..2].iter(), findings), tracked(&tracks, findings, std::iter::once(&group)));
-        assert_eq!(come_to(&TrackFindings::new()), (-10, vec![]), "they have yet to pass");
+        assert_eq!(come_to(&TrackFindings::new()), (-10, vec![]), "no results yet");
         assert_eq!(come_to(&after(&Look::Passed)), (30, vec![]));
         let why = "track c fails: x; track d fails: x".to_owned();
         assert_eq!(come_to(&after(&Look::Failed("x".to_owned()))), (-10, vec![(group.name.clone(), Fitness::NONE, why)]));

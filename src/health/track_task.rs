@@ -1,4 +1,4 @@
-//! Looks at this node's tracks, each at its interval, and publishes which fail.
+//! Polls each of this node's tracks at its interval and publishes their states.
 
 use super::{
     io::{script::ScriptRunner, track::Looker},
@@ -13,7 +13,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// Looks until `shutdown`.
+/// Runs until `shutdown`.
 pub async fn run(
     tracks: Arc<Vec<Track>>,
     scripts: ScriptRunner,
@@ -21,7 +21,8 @@ pub async fn run(
     shutdown: CancellationToken,
 ) {
     let followed = tracks.iter().map(|track| follow(track, scripts.clone(), &out));
-    // A look changes nothing, so it may be stopped anywhere. Without tracks there is nothing to do until then.
+    // Polls have no side effects, so they may be cancelled at any point. Without tracks this just
+    // waits for shutdown.
     tokio::select! {
         () = shutdown.cancelled() => {}
         () = async { join_all(followed).await; std::future::pending().await } => {}
@@ -47,7 +48,7 @@ async fn follow(track: &Track, scripts: ScriptRunner, out: &watch::Sender<Arc<Tr
                     tracing::info!(track = %track.name, "track passes again");
                 }
                 (TrackFinding::Passes { .. }, None) => tracing::info!(track = %track.name, "track passes"),
-                // Another number.
+                // Only the number changed.
                 (TrackFinding::Passes { .. }, Some(TrackFinding::Passes { .. })) => {}
             }
             Arc::make_mut(findings).insert(track.name.clone(), finding.clone());
@@ -63,7 +64,7 @@ mod tests {
     use std::time::Duration;
 
     #[tokio::test]
-    async fn a_file_that_comes_and_goes_is_told() {
+    async fn tracked_file_changes_are_published() {
         let path = std::env::temp_dir().join(format!("lvs-track-task-{}", std::process::id()));
         let kind = TrackKind::File { path: path.clone(), expects: FileExpectation::Absent };
         let (every, vips) = (Duration::from_millis(10), Default::default());
@@ -85,7 +86,7 @@ mod tests {
         let passes = |findings: &Arc<TrackFindings>| findings.get(&track.name) == Some(&TrackFinding::Passes { adds: 0 });
         tokio::time::timeout(limit, findings.wait_for(passes)).await.unwrap().unwrap();
         std::fs::write(&path, "").unwrap();
-        let fails = TrackFinding::Fails { cost: Some(5), adds: -5, why: format!("{} is there", path.display()) };
+        let fails = TrackFinding::Fails { cost: Some(5), adds: -5, why: format!("{} exists", path.display()) };
         tokio::time::timeout(limit, findings.wait_for(|found| found.get(&track.name) == Some(&fails))).await.unwrap().unwrap();
         std::fs::remove_file(&path).unwrap();
         tokio::time::timeout(limit, findings.wait_for(passes)).await.unwrap().unwrap();

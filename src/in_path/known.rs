@@ -1,35 +1,39 @@
-//! What is remembered of each server that is asked for a VIP, from one question to the next. Pure.
+//! Per-destination state that persists between path probes.
 
 use super::packets::AskedFor;
 use crate::model::{ForwardMethod, Mac};
 use std::{collections::HashMap, hash::BuildHasher, net::IpAddr, time::Duration};
 
-/// Most destinations that are remembered, in 10 MB: eight for each server that may have a check. One that is not asked by TCP is asked at its own address, too.
+/// Maximum tracked destinations (10 MB): eight for each server that may have a check. A server
+/// probed by ping also needs an entry for its own address.
 pub(super) const MOST: usize = 131_072;
-/// For so long translated answers are taken to come back that did. This director passes each on by its own default route, where nobody wants it.
+/// Time for which a working NAT return path is not probed again. The director forwards each reply
+/// over its default route, where it is unwanted.
 const WAY_BACK_STANDS: Duration = Duration::from_secs(10);
-/// Only a silence that lasts says that they do not: after a VIP has moved, servers look for its new holder for a moment.
+/// Silence must last this long to count as a broken return path: after a failover, servers need a
+/// moment to find the new holder.
 const WAY_BACK_SILENT: Duration = Duration::from_millis(1500);
 
-/// A server, how packets reach it, and what it is asked for.
+/// A server, its forwarding method and the probed destination.
 pub(super) type Destination = (IpAddr, ForwardMethod, AskedFor);
 
-/// What is known of each destination, by a hash of it: 8 bytes in place of 60. The hash has a random key, and two of [`MOST`] have the same one in one of
-/// two thousand million tables.
+/// State by destination, keyed by a randomly seeded hash (8 bytes instead of 60). With
+/// [`MAX_DESTINATIONS`] entries the chance of a collision is about 1 in 2·10^9.
 #[derive(Debug)]
 pub(super) struct KnownDestinations {
     all: HashMap<u64, Known>,
-    /// The sequence number that was given last.
+    /// The last sequence number assigned.
     sequence: u32,
 }
 
 impl KnownDestinations {
-    /// Nothing is known. Sequence numbers follow `sequence`.
+    /// Creates an empty table whose sequence numbers follow `sequence`.
     pub(super) fn new(sequence: u32) -> Self {
         Self { all: HashMap::new(), sequence }
     }
 
-    /// What is known of a destination. A new one gets a sequence number of its own; where there are [`MOST`] already, all others are forgotten.
+    /// The state of a destination. A new one gets its own sequence number; a full table is cleared
+    /// first.
     pub(super) fn of(&mut self, destination: Destination) -> &mut Known {
         let key = self.all.hasher().hash_one(destination);
         if self.all.len() >= MOST && !self.all.contains_key(&key) {
@@ -42,35 +46,36 @@ impl KnownDestinations {
     }
 }
 
-/// What is known of one destination. Times are counted from the start of the task that asks.
+/// The state of one destination. Times are relative to the start of the task.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Known {
-    /// A server that is asked for the same again is asked with the same sequence number: should the end of the last connection have been lost, it takes the question for
-    /// its repetition and answers it. Another number would be answered by the old one (RFC 9293 §3.10.7.4), which says nothing here.
+    /// Reused for every probe. If the last reset was lost, the server treats the SYN as a
+    /// retransmission and replies. With a new number it would acknowledge the old one instead (RFC
+    /// 9293 §3.10.7.4).
     pub(super) sequence: u32,
-    /// The server's Ethernet address, of which a tunnel needs none; `None`: the way is still to be looked for.
+    /// The server's MAC address, which a tunnel does not need. The outer `None` means not resolved
+    /// yet.
     pub(super) way: Option<Option<Mac>>,
     has_answered: bool,
     is_silent: bool,
-    /// Since when it is silent, or else when it answered last.
+    /// Start of the current silence, or else the time of the last reply.
     since: Duration,
 }
 
 impl Known {
-    /// Whether a server whose answers are translated need not be asked now.
+    /// Returns true if the NAT return path was confirmed recently.
     pub(super) fn way_back_stands(&self, now: Duration) -> bool {
         self.has_answered && !self.is_silent && now < self.since + WAY_BACK_STANDS
     }
 
-    /// Takes in that the server answers.
     pub(super) fn answers(&mut self, now: Duration) {
         (self.has_answered, self.is_silent, self.since) = (true, false, now);
     }
 
-    /// Takes in that the server does not answer. Returns whether that says something of it.
+    /// Records a missing reply. Returns true if that is evidence against the server.
     ///
-    /// An answer from elsewhere than the same Ethernet might not reach this node: whatever is between may let answers of a VIP pass to its clients alone, or this node
-    /// may ask from an address to which there is no way. There silence says something once this server has answered.
+    /// A reply from beyond the local Ethernet may be filtered on the way, or have no route to this
+    /// node's source address. Silence from such a server only counts once it has replied before.
     pub(super) fn falls_silent(&mut self, forward: ForwardMethod, is_near: bool, now: Duration) -> bool {
         if !self.is_silent {
             (self.is_silent, self.since) = (true, now);
@@ -98,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn each_destination_has_a_sequence_number_of_its_own_and_keeps_it() {
+    fn each_destination_keeps_its_own_sequence_number() {
         let (dr, nat) = (ForwardMethod::Dr, ForwardMethod::Nat);
         let all = [destination(1, dr, 80), destination(2, dr, 80), destination(1, nat, 80), destination(1, dr, 81)];
         let mut known = KnownDestinations::new(u32::MAX - 1);
@@ -108,37 +113,37 @@ mod tests {
     }
 
     #[test]
-    fn a_destination_takes_forty_bytes_and_their_number_has_a_bound() {
+    fn entries_are_small_and_bounded() {
         assert!(size_of::<(u64, Known)>() <= 40);
         let mut known = KnownDestinations::new(0);
         let most = u32::try_from(MOST).unwrap();
         for server in (0..most).chain([0]) {
             known.of(destination(server, ForwardMethod::Dr, 80));
         }
-        assert_eq!(known.all.len(), MOST, "one that is known makes no room");
+        assert_eq!(known.all.len(), MOST, "a known destination evicts nothing");
         known.of(destination(most, ForwardMethod::Dr, 80));
         assert_eq!(known.all.len(), 1);
     }
 
     #[test]
-    fn one_silence_is_enough_where_a_server_is_asked_for_the_vip_and_must_last_for_the_way_back_of_its_answers() {
+    fn nat_silence_must_last_but_vip_silence_counts_at_once() {
         let silent = |known: &mut Known, forward| [0, 0, 0, 1, 2].map(|second| known.falls_silent(forward, true, at(5 + second)));
         assert_eq!(silent(&mut unasked(), ForwardMethod::Dr), [true; 5]);
         let mut known = unasked();
         let of_several_checks = [false, false, false, false, true];
         assert_eq!(silent(&mut known, ForwardMethod::Nat), of_several_checks);
         known.answers(at(0));
-        assert_eq!(silent(&mut known, ForwardMethod::Nat), of_several_checks, "it begins anew with each answer");
+        assert_eq!(silent(&mut known, ForwardMethod::Nat), of_several_checks, "a reply restarts the timer");
         assert!(!unasked().falls_silent(ForwardMethod::Dr, false, at(9)) && known.falls_silent(ForwardMethod::Dr, false, at(9)));
     }
 
     #[test]
-    fn the_way_back_is_not_asked_for_again_soon_after_an_answer() {
+    fn confirmed_return_path_is_not_reprobed_soon() {
         let mut known = unasked();
         assert!(!known.way_back_stands(at(0)));
         known.answers(at(5));
         assert_eq!([14, 15].map(|second| known.way_back_stands(at(second))), [true, false]);
         known.falls_silent(ForwardMethod::Nat, true, at(16));
-        assert!(!known.way_back_stands(at(17)), "a silence is no answer");
+        assert!(!known.way_back_stands(at(17)), "silence does not confirm the path");
     }
 }

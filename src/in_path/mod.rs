@@ -1,8 +1,9 @@
-//! Asks a real server for a VIP as its clients reach it: by the first packet of a connection, or by an echo request, on the way that IPVS would send it. By address
-//! translation it is asked whether its answers come back.
+//! Path probes: a single SYN or ping for the VIP, sent to a real server the way IPVS would forward
+//! it. With NAT they test the server's return path instead.
 //!
-//! `packets` are questions and answers as bytes. `io` has the way of a question and hears answers, also on the director that holds the VIP, where the kernel itself
-//! drops packets that come from it. `task` asks for all health checks of this node, and `known` is what it remembers of each server; `verify` asks by itself.
+//! Replies are read from a packet socket, because the kernel of the director that holds the VIP
+//! drops packets from that address. One task serves all health checks of a node; `verify` sends its
+//! own probes.
 
 pub mod io;
 mod known;
@@ -18,9 +19,11 @@ use crate::{
 use packets::AskedFor;
 use std::net::SocketAddr;
 
-/// What a server is asked for. By direct routing and through a tunnel it is each VIP: a connection to the service's first port, or an echo where the service has none by TCP.
+/// The destinations to probe on a server. With direct routing or a tunnel these are the VIPs: the
+/// service's first TCP port, or a ping if it has none.
 ///
-/// By address translation it is a connection to the server's own address and port, whose answer takes the way of those to clients; that to an echo request need not.
+/// With NAT it is the server's own address and port. A TCP reply follows the same route as
+/// responses to clients, which a ping reply may not.
 pub fn asked_for(state: &ClusterState, service: &Service, server: &RealServer) -> Vec<AskedFor> {
     let port = match &service.listener {
         Listener::Ports(Protocol::Tcp, _) => service.listener.first_port(),
@@ -33,12 +36,12 @@ pub fn asked_for(state: &ClusterState, service: &Service, server: &RealServer) -
             vips.map(|vip| port.map_or(AskedFor::Echo(vip), |port| connection(vip, port))).collect()
         }
         ForwardMethod::Nat => port.map(|port| connection(server.address, server.port.unwrap_or(port))).into_iter().collect(),
-        // Answers find back by themselves.
+        // Responses return to the director by themselves.
         ForwardMethod::SourceNat => Vec::new(),
     }
 }
 
-/// The way, as people are told.
+/// Describes the forwarding method for messages.
 pub const fn by(forward: ForwardMethod) -> &'static str {
     match forward {
         ForwardMethod::Dr => "by direct routing",

@@ -1,5 +1,5 @@
-//! What asks a real server for a VIP, as a director would forward it, and what the server says to it, as bytes: the first packet of a connection (RFC 9293 §3.5), or an
-//! echo request (RFC 792, RFC 4443 §4.1). Pure.
+//! Builds path probes and parses their replies: a TCP SYN (RFC 9293 §3.5) or an echo request (RFC
+//! 792, RFC 4443 §4.1).
 
 use crate::model::{Mac, Tunnel, TunnelChecksum};
 use etherparse::{NetSlice, PacketBuilder, SlicedPacket, TransportSlice, checksum::Sum16BitWords};
@@ -8,22 +8,22 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-/// The port that questions come from, and the identifier of echo requests. Nobody listens there, so that the kernel ends a connection that begins.
+/// The source port of probes, and the identifier of echo requests. Nothing listens on it, so the
+/// kernel resets any connection that a probe opens.
 pub const FROM_PORT: u16 = 7402;
 const HOP_LIMIT: u8 = 64;
 const WINDOW: u16 = 64_240;
 
-/// What a real server is asked for by one packet.
+/// The destination of one path probe.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum AskedFor {
-    /// A connection to this address and port, by TCP.
+    /// A TCP SYN to this address and port.
     Connection(SocketAddr),
-    /// An echo from this address.
+    /// A ping of this address.
     Echo(IpAddr),
 }
 
 impl AskedFor {
-    /// The address that is to answer.
     pub const fn address(&self) -> IpAddr {
         match self {
             AskedFor::Connection(to) => to.ip(),
@@ -41,21 +41,22 @@ impl fmt::Display for AskedFor {
     }
 }
 
-/// A question, or the end of a connection that has begun by one.
+/// A probe packet, or the reset that follows one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Segment {
-    /// Its source, with [`FROM_PORT`].
+    /// The source address; the port is [`SOURCE_PORT`].
     pub from: IpAddr,
-    /// What it asks for. Of the family of `from`.
+    /// Must be of the same family as `from`.
     pub to: AskedFor,
-    /// By which the answer is known.
+    /// Identifies the reply.
     pub sequence: u32,
-    /// It ends what it has begun.
+    /// True for a reset.
     pub is_end: bool,
 }
 
 impl Segment {
-    /// The whole packet, with so many bytes that say nothing at its end. `None`: the families differ, or an echo, which has no end, is to be ended.
+    /// Builds the packet with `padding` zero bytes appended. Returns `None` if the families differ,
+    /// or for the reset of a ping.
     pub fn packet(&self, padding: usize) -> Option<Vec<u8>> {
         let ip = match (self.from, self.to.address()) {
             (IpAddr::V4(from), IpAddr::V4(to)) => PacketBuilder::ipv4(from.octets(), to.octets(), HOP_LIMIT),
@@ -63,7 +64,8 @@ impl Segment {
             _ => return None,
         };
         let (mut packet, padding) = (Vec::new(), vec![0_u8; padding]);
-        // An echo brings back its data. With 8 bytes more it is as long as a question by TCP, whose header has 12 more.
+        // The reply echoes the data. Eight extra bytes make a ping as long as a SYN, whose header
+        // is 12 bytes longer.
         let echoed = [&self.sequence.to_be_bytes()[..], &[0; 8], &padding].concat();
         let written = match (self.to, self.from) {
             (AskedFor::Connection(to), _) => {
@@ -79,13 +81,14 @@ impl Segment {
     }
 }
 
-/// On Ethernet.
+/// Wraps a packet in an Ethernet frame.
 pub fn frame(from: Mac, to: Mac, packet: &[u8]) -> Vec<u8> {
     let ether_type = if packet.first().is_some_and(|byte| byte >> 4 == 6) { [0x86, 0xdd] } else { [0x08, 0x00] };
     [&to.0[..], &from.0, &ether_type, packet].concat()
 }
 
-/// What comes before a packet in its tunnel, behind the outer IP header and for GUE that of UDP (RFC 2784 §2, draft-ietf-intarea-gue §3).
+/// Prefixes the tunnel header that follows the outer IP header, or for GUE the UDP header (RFC 2784
+/// §2, draft-ietf-intarea-gue §3).
 pub fn encapsulated(tunnel: Tunnel, packet: &[u8]) -> Vec<u8> {
     let is_ipv6 = packet.first().is_some_and(|byte| byte >> 4 == 6);
     let head: &[u8] = match (tunnel, is_ipv6) {
@@ -95,7 +98,7 @@ pub fn encapsulated(tunnel: Tunnel, packet: &[u8]) -> Vec<u8> {
             if is_ipv6 {
                 head[2..4].copy_from_slice(&[0x86, 0xdd]);
             }
-            // It is in the order of the wire already.
+            // The sum is already in network byte order.
             let sum = Sum16BitWords::new().add_slice(&head).add_slice(packet).ones_complement();
             head[4..6].copy_from_slice(&sum.to_ne_bytes());
             return [&head[..], packet].concat();
@@ -108,16 +111,16 @@ pub fn encapsulated(tunnel: Tunnel, packet: &[u8]) -> Vec<u8> {
     [head, packet].concat()
 }
 
-/// What a real server has said.
+/// A real server's reply.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Reply {
-    /// That of the question.
+    /// The sequence number of the probe.
     pub sequence: u32,
-    /// It takes connections, or has sent the echo; otherwise it refuses connections.
+    /// True for a SYN-ACK or an echo reply, false for a reset.
     pub is_open: bool,
 }
 
-/// The reply in a frame, of which the end may be missing; `None`: it is none.
+/// Parses a frame, which may be truncated. Returns `None` if it is not a reply.
 pub fn reply(frame: &[u8]) -> Option<Reply> {
     if let Some(sequence) = echo_reply(frame) {
         return Some(Reply { sequence, is_open: true });
@@ -130,7 +133,7 @@ pub fn reply(frame: &[u8]) -> Option<Reply> {
     is_reply.then(|| Reply { sequence: tcp.acknowledgment_number().wrapping_sub(1), is_open: tcp.syn() && !tcp.rst() })
 }
 
-/// What an echo reply brings back of its request. It is as long as that.
+/// The sequence number in an echo reply's data.
 fn echo_reply(frame: &[u8]) -> Option<u32> {
     let (at, protocol, kind) = match frame.get(12..14)? {
         [0x08, 0x00] => (14 + 4 * usize::from(frame.get(14)? & 0xf), (23, 1), 0),
@@ -154,7 +157,7 @@ mod tests {
         let builder = match (from.parse().unwrap(), to.parse().unwrap()) {
             (IpAddr::V4(from), IpAddr::V4(to)) => PacketBuilder::ipv4(from.octets(), to.octets(), 64),
             (IpAddr::V6(from), IpAddr::V6(to)) => PacketBuilder::ipv6(from.octets(), to.octets(), 64),
-            _ => panic!("two families"),
+            _ => panic!("mixed address families"),
         };
         let mut packet = Vec::new();
         flags(builder.tcp(80, FROM_PORT, 5, 100)).write(&mut packet, &[]).unwrap();
@@ -162,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_known_by_what_it_acknowledges() {
+    fn tcp_reply_is_matched_by_its_ack() {
         for (server, me) in [("192.0.2.100", "192.0.2.11"), ("2001:db8::100", "2001:db8::11")] {
             assert_eq!(reply(&answer(server, me, |tcp| tcp.syn().ack(8))), Some(Reply { sequence: 7, is_open: true }));
             assert_eq!(reply(&answer(server, me, |tcp| tcp.rst().ack(8))), Some(Reply { sequence: 7, is_open: false }));
@@ -176,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn an_echo_is_known_by_its_data_though_its_end_is_missing() {
+    fn truncated_echo_reply_is_matched_by_its_data() {
         for (server, me) in [("192.0.2.100", "192.0.2.11"), ("2001:db8::100", "2001:db8::11")] {
             let server = server.parse().unwrap();
             let question = Segment { from: me.parse().unwrap(), to: AskedFor::Echo(server), sequence: 7, is_end: false };
@@ -184,18 +187,18 @@ mod tests {
             let mut packet = question.packet(1000).unwrap();
             assert_eq!(packet.len(), by_tcp.packet(1000).unwrap().len());
             let told = |packet: &[u8]| reply(&frame(Mac([1; 6]), Mac([2; 6]), packet)[..256]);
-            assert_eq!(told(&packet), None, "a question is no answer");
+            assert_eq!(told(&packet), None, "a request is not a reply");
             let (kind, reply_kind) = if question.from.is_ipv4() { (20, 0) } else { (40, 129) };
             packet[kind] = reply_kind;
             assert_eq!(told(&packet), Some(Reply { sequence: 7, is_open: true }));
             packet[kind + 5] ^= 1;
-            assert_eq!(told(&packet), None, "the answer to somebody else's ping");
+            assert_eq!(told(&packet), None, "reply to another program's ping");
             assert_eq!(Segment { is_end: true, ..question }.packet(0), None);
         }
     }
 
     #[test]
-    fn tunnels_say_what_they_carry() {
+    fn tunnel_headers_name_the_inner_protocol() {
         let gue = Tunnel::Gue { port: 6080, checksum: TunnelChecksum::None };
         let gre = Tunnel::Gre(TunnelChecksum::None);
         assert_eq!(encapsulated(gre, &[0x60, 1]), [0, 0, 0x86, 0xdd, 0x60, 1]);

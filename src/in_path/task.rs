@@ -1,4 +1,4 @@
-//! Asks real servers for VIPs, for all health checks of this node, by one socket.
+//! Sends the path probes of all health checks of this node over one socket.
 
 use super::{
     io::{
@@ -31,24 +31,23 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// Questions that wait to be sent: each takes some microseconds, and each probe that waits has one for each VIP.
+/// Queue capacity. Sending takes microseconds, and each health check queues one probe per VIP.
 const QUEUE: usize = 256;
-/// So many questions are sent before answers are looked for: the kernel keeps less than a hundred frames of some network cards for a socket.
+/// Probes sent before replies are read. With some network cards a socket buffers fewer than 100
+/// frames.
 const AT_ONCE: usize = 32;
-/// For so long this node's addresses are taken to be what they were.
+/// Cache lifetime of this node's addresses.
 const ADDRESSES_STAND: Duration = Duration::from_secs(1);
 
-/// What a server is asked. The interface and the mark of its check are no part of it: IPVS looks for a server's route by the address alone
-/// (`do_output_route4` in net/netfilter/ipvs/ip_vs_xmit.c), and the question is to go where packets of clients go.
+/// One path probe. The check's interface and mark do not apply, because IPVS routes to a server by
+/// address alone (`do_output_route4` in net/netfilter/ipvs/ip_vs_xmit.c).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Question {
-    /// Its address.
+    /// The server's own address.
     pub server: IpAddr,
-    /// How packets reach it.
     pub forward: ForwardMethod,
-    /// What it is asked for.
     pub to: AskedFor,
-    /// For so long an answer is waited for. It is asked a second time after half of it, for a packet may be lost.
+    /// The probe is repeated after half of this time, in case a packet was lost.
     pub patience: Duration,
 }
 
@@ -58,36 +57,37 @@ impl Question {
     }
 }
 
-/// What became of a question.
+/// The outcome of a path probe.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Heard {
-    /// The server takes connections to the VIP, or sends an echo from it.
+    /// The server accepted the connection or answered the ping.
     Open,
-    /// It refuses them, so it has the VIP.
+    /// The server refused the connection, so it has the VIP.
     Refused,
-    /// It does not answer for the VIP.
+    /// No reply.
     Silence {
-        /// Some server has answered this node for it.
+        /// True if some server has replied to this node on this VIP.
         others_answer: bool,
     },
-    /// This node cannot tell: it is not on the server's network, lacks an address of the VIP's family, or the right to ask.
+    /// This node cannot tell: it is not on the server's network, has no address of the VIP's
+    /// family, or lacks the capability.
     Unknown,
 }
 
 type Asked = (Question, oneshot::Sender<Heard>);
 
-/// Has questions asked. Clones ask by the same socket.
+/// A handle to the path probe task.
 #[derive(Clone, Debug)]
 pub struct Asker(mpsc::Sender<Asked>);
 
 impl Asker {
-    /// The handle, and what [`run`] takes.
+    /// Returns the handle and the receiver for [`run`].
     pub fn new() -> (Self, mpsc::Receiver<Asked>) {
         let (asker, questions) = mpsc::channel(QUEUE);
         (Self(asker), questions)
     }
 
-    /// Asks. Takes the question's patience at most, and as long again where the kernel keeps this node waiting; then nothing is known.
+    /// Runs one probe. Returns `Unknown` after twice its timeout if the task is stalled.
     pub async fn ask(&self, question: Question) -> Heard {
         let (answer, heard) = oneshot::channel();
         let asking = async {
@@ -98,12 +98,13 @@ impl Asker {
     }
 }
 
-/// Asks until `shutdown`.
+/// Serves probes until `shutdown`.
 pub async fn run(mut questions: mpsc::Receiver<Asked>, shutdown: CancellationToken) {
     let (mut exchange, mut asked) = (Exchange::new(), Vec::new());
     loop {
         let next = exchange.due.first().map(|(at, _)| *at);
-        // All arms are cancel-safe. Answers come first: where this node was kept from looking, they were there in time.
+        // All arms are cancel-safe. Replies come first, so that a stall of this node does not turn
+        // them into timeouts.
         tokio::select! {
             biased;
             () = shutdown.cancelled() => return,
@@ -121,7 +122,7 @@ async fn hear(ear: Option<&Ear>) -> io::Result<Reply> {
     }
 }
 
-/// The sequence number that a question was sent with, and its own number.
+/// A probe's sequence number and its unique serial number.
 type Number = (u32, u64);
 
 struct Waiting {
@@ -133,26 +134,26 @@ struct Waiting {
 }
 
 impl Waiting {
-    /// When it is repeated, or given up.
+    /// The time to repeat the probe or give up.
     fn due(&self) -> Instant {
         self.sent + self.question.patience / 2
     }
 }
 
 struct Exchange {
-    /// Opened for the first question: many members never need one.
+    /// Opened on first use, since many members never need it.
     ear: Option<Ear>,
     netlink: Option<Addresses>,
     own: OwnLinks,
-    /// When they were read; `None`: they are still to be.
+    /// When the local addresses were last read.
     own_read: Option<Instant>,
-    /// The times in `known` are counted from here.
+    /// The origin of the times in `destinations`.
     began: Instant,
     known: KnownDestinations,
     waiting: BTreeMap<Number, Waiting>,
     due: BTreeSet<(Instant, Number)>,
     numbers: u64,
-    /// The VIPs for which some server has answered this node.
+    /// The VIPs on which some server has replied to this node.
     answered: BTreeSet<AskedFor>,
     failing: Repeats<()>,
 }
@@ -174,7 +175,7 @@ impl Exchange {
         }
     }
 
-    /// Sends new questions, and leaves none in `asked`.
+    /// Sends new probes, draining `requests`.
     async fn begin(&mut self, asked: &mut Vec<Asked>) {
         asked.retain(|(_, answer)| !answer.is_closed());
         let stands = |(question, _): &mut Asked| {
@@ -186,14 +187,15 @@ impl Exchange {
         self.send(asked, false).await;
     }
 
-    /// Repeats questions that have not been answered at once, and gives up those that were repeated.
+    /// Repeats unanswered probes, and fails those that were already repeated.
     async fn wake(&mut self) {
         let (now, mut again) = (Instant::now(), Vec::new());
         while let Some((_, number)) = self.due.first().copied().filter(|(at, _)| *at <= now && again.len() < AT_ONCE) {
             self.due.pop_first();
             let Some(Waiting { question, way, answer, is_repeated, .. }) = self.waiting.remove(&number) else { continue };
             if is_repeated {
-                // Its answer may have gone elsewhere, and it would repeat that for a minute.
+                // The server's reply may have gone elsewhere, and it would retransmit that for a
+                // minute.
                 self.ear.iter().for_each(|ear| way.end(ear));
                 let _ = answer.send(self.silence(&question, now));
             } else {
@@ -203,7 +205,7 @@ impl Exchange {
         self.send(&mut again, true).await;
     }
 
-    /// What silence means.
+    /// Interprets a missing reply.
     fn silence(&mut self, question: &Question, now: Instant) -> Heard {
         let is_near = self.own.is_on_ethernet(question.server) && question.server.is_ipv4() == question.to.address().is_ipv4();
         let says_something = self.known.of(question.destination()).falls_silent(question.forward, is_near, now - self.began);
@@ -215,7 +217,7 @@ impl Exchange {
         let reply = match reply {
             Ok(reply) => reply,
             Err(error) => {
-                // Nobody can tell whether those who are asked just now have answered.
+                // Replies may have been lost, so drop all pending probes as unknown.
                 (self.ear, self.waiting, self.due) = (None, BTreeMap::new(), BTreeSet::new());
                 return self.complain(&error);
             }
@@ -225,9 +227,9 @@ impl Exchange {
             self.due.remove(&(waiting.due(), number));
             let Waiting { question, way, answer, sent, .. } = waiting;
             self.known.of(question.destination()).answers(sent - self.began);
-            // A refusal has begun no connection.
+            // A refusal has opened no connection.
             self.ear.iter().filter(|_| reply.is_open).for_each(|ear| way.end(ear));
-            // No other server is asked for this one's own address.
+            // A server's own address is irrelevant to other servers.
             if question.to.address() != question.server {
                 if self.answered.len() >= known::MOST {
                     self.answered.clear();
@@ -238,15 +240,15 @@ impl Exchange {
         }
     }
 
-    /// Sends all of `asked`, and takes the answers that are there by then. The way of a question that `is_repeated` is looked for anew. Who asks learns nothing where
-    /// a question cannot be sent: its `answer` is dropped.
+    /// Sends all `requests`, then reads the replies that have arrived. A repeated probe resolves
+    /// its route again. If a probe cannot be sent, its reply channel is dropped.
     async fn send(&mut self, asked: &mut Vec<Asked>, is_repeated: bool) {
         let mut on_their_way = Vec::with_capacity(asked.len());
         for (question, answer) in asked.drain(..) {
             match self.try_to_send(&question, is_repeated).await {
                 Ok(way) => on_their_way.push((question, way, answer)),
                 Err(why) => {
-                    // The next question looks for its way anew.
+                    // Resolve the route again next time.
                     self.known.of(question.destination()).way = None;
                     if let NoWay::System(error) = why {
                         self.complain(&error);
@@ -288,7 +290,8 @@ impl Exchange {
         Ok(way)
     }
 
-    /// Reads this node's addresses, unless that was done just now, and returns the server's Ethernet address, where it is needed and the kernel has it.
+    /// Refreshes the local addresses if they are stale, and returns the server's MAC address if it
+    /// is needed and known.
     async fn find(&mut self, question: &Question) -> Result<Option<Mac>, NoWay> {
         let netlink = match self.netlink.take() {
             Some(netlink) => netlink,
@@ -313,7 +316,7 @@ impl Exchange {
 
     fn complain(&mut self, error: &io::Error) {
         if let Some(times) = self.failing.due(&(), &error.to_string(), BootClock.now()) {
-            tracing::warn!(%error, times, "cannot ask real servers for vips: they are judged by what they answer at their own addresses");
+            tracing::warn!(%error, times, "cannot send in-path probes: servers are only checked at their own addresses");
         }
     }
 }

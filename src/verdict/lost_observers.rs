@@ -1,4 +1,4 @@
-//! Tracks the observers that have been without results for so long that the others decide alone.
+//! Tracks the observers that have had no results for so long that the others decide without them.
 
 use super::ObserverReports;
 use crate::{clock::BootInstant, model::NodeName, rules::ClusterState};

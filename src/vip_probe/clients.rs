@@ -17,7 +17,7 @@ const FIRST_SAMPLES: u32 = 3;
 /// States that follow a completed handshake (net/netfilter/ipvs/ip_vs_proto_tcp.c and _sctp.c).
 const COMPLETED: [&str; 6] = ["ESTABLISHED", "FIN_WAIT", "TIME_WAIT", "CLOSE_WAIT", "LAST_ACK", "SHUTDOWN"];
 
-/// The connections that are of interest.
+/// Selects the relevant connections.
 #[derive(Clone, Debug)]
 pub struct Filter {
     pub address: SocketAddr,
@@ -27,7 +27,7 @@ pub struct Filter {
     pub any_port_but: Option<BTreeSet<u16>>,
 }
 
-/// The watch on one failing service.
+/// Tracks the clients of one failing service.
 #[derive(Clone, Debug, Default)]
 pub struct ClientWatch {
     samples: u32,

@@ -15,11 +15,12 @@ use std::time::Duration;
 pub const TICK: Duration = Duration::from_millis(100);
 /// Failures without a pass that confirm a fault.
 const CONFIRMING: u32 = 16;
-/// The same where controls show that this node loses packets. It outlasts a few lost ARP requests.
+/// Failures needed if the controls show that this node loses packets. This outlasts a few lost ARP
+/// requests.
 const CONFIRMING_UNDER_LOSS: u32 = 60;
-/// Failures after which the active director is asked to look at its connection table.
+/// Failures after which the active director samples its connection table.
 const SUSPICIOUS: u32 = 3;
-/// A diagnosis goes on for so long at most to let health checks take a server out.
+/// Maximum time that a diagnosis waits for health checks to take a server out.
 const LONGEST_WAIT: Duration = Duration::from_secs(2);
 
 /// The result of probing one endpoint.
@@ -70,7 +71,15 @@ struct Tally {
     symptom: Option<Symptom>,
 }
 
-/// See the module's documentation.
+/// The confirmation of one failed probe.
+///
+/// ```text
+///  Connect ── connects, and the service has a check ──▶ Check
+///     │                                                   │
+///     ├─ an attempt through the VIP passes ───────────────┤──▶ Passed
+///     ├─ enough failures, and servers may be down ────────┤──▶ Inconclusive
+///     └─ enough failures otherwise ───────────────────────┴──▶ Failed
+/// ```
 #[derive(Clone, Debug)]
 pub struct Diagnosis {
     has_check: bool,
@@ -161,7 +170,7 @@ impl Diagnosis {
         self.symptom.as_ref().filter(|_| self.failures >= SUSPICIOUS)
     }
 
-    /// `None`: go on. `age`: the time since the endpoint began to fail.
+    /// The result, or `None` to continue. `age` is the time since the endpoint began to fail.
     pub fn end(&self, age: Duration) -> Option<End> {
         if self.has_passed {
             return Some(End::Passed);

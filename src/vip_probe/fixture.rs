@@ -18,10 +18,8 @@ use crate::{
 };
 use std::time::Duration;
 
-/// Some instant.
 pub const START: BootInstant = BootInstant::from_boot(Duration::from_secs(100));
 
-/// The state and the view.
 pub fn healthy() -> (ClusterState, ClusterView) {
     let (mut state, mut view) = (cluster(), ClusterView::default());
     for record in state.nodes.values() {

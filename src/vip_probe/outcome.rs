@@ -41,13 +41,13 @@ pub struct Trouble<'a> {
     pub prober: &'a NodeName,
     /// Its report.
     pub failure: &'a ProbeFailure,
-    /// How much of the VIP group still works.
+    /// The share of the VIP group that still works.
     pub working: Working,
     /// The probe has passed earlier, through any director.
     pub passed_before: bool,
 }
 
-/// The reason why a failure is not taken for an outage.
+/// Why a failure is not treated as an outage.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Doubt {
     /// Another prober passes.
@@ -63,7 +63,7 @@ struct Voice<'a> {
     node: &'a NodeName,
     report: &'a VipProbeReport,
     working: Working,
-    /// `None`: it numbers the services differently, because the rules have just changed.
+    /// `None` if its roster differs because the configuration has just changed.
     passing: Option<Bits>,
 }
 
@@ -83,7 +83,7 @@ pub struct Outcomes<'a> {
 }
 
 impl<'a> Outcomes<'a> {
-    /// `rosters` are those of the state's rules.
+    /// `rosters` must belong to the configuration in `state`.
     pub fn new(state: &'a ClusterState, view: &'a ClusterView, rosters: &'a Rosters) -> Self {
         let holders = holders(state, view);
         let mut voices = BTreeMap::<_, Vec<_>>::new();
@@ -174,7 +174,7 @@ impl<'a> Outcomes<'a> {
         }
     }
 
-    /// The reason why nobody probes a service, if so.
+    /// The reason why no member probes a service, if that is the case.
     pub fn unprobed(&self, service: &Shared<Service>, occasion: Occasion) -> Option<Unprobed> {
         if let Err(unprobed) = plan::endpoints(self.state, self.view, service, occasion) {
             return Some(unprobed);

@@ -22,7 +22,7 @@ const WEB_PORTS: [u16; 2] = [80, 443];
 /// Time to commit a verdict and take the server out.
 const COMMIT: Duration = Duration::from_millis(300);
 
-/// Whether probes repeat, or `verify` asks once.
+/// Whether probes repeat, or run once for `verify`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Occasion {
     /// Every second, so their side effects add up.
@@ -120,7 +120,7 @@ pub fn healthy_servers<'a>(state: &ClusterState, view: &ClusterView, service: &'
     let is_healthy = |server: &&RealServer| {
         let target = target(service, server);
         let is_up = !service.is_checked(server) || matches!(state.verdicts.get(&target), Some((Verdict::Up, _)));
-        // A director keeps a server in whose agent it has not heard yet.
+        // A director keeps a server in rotation until its agent reports otherwise.
         let is_ready = |node: &NodeRecord| {
             view.nodes.get(&node.name).and_then(|heard| heard.in_place.get(&service.vip)).is_none_or(Result::is_ok)
         };

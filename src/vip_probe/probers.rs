@@ -18,7 +18,7 @@ const PROBING_LEVEL: Level = Level(3);
 pub struct Duty {
     pub holder: NodeName,
     pub tenure: u64,
-    /// The holder's kernel has the current rules.
+    /// True once the holder's kernel has the current configuration.
     pub is_ready: bool,
 }
 
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_probes_an_unheld_group() {
+    fn unheld_group_has_no_probers() {
         let (state, mut view) = healthy();
         node(&mut view, "d1").live = false;
         assert_eq!(probers(&state, &view), [""; 0]);

@@ -17,7 +17,7 @@ pub struct Rosters {
     groups: BTreeMap<VipName, Roster>,
 }
 
-/// Those of one group, in the order of their names.
+/// The probed services of one group, sorted by name.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Roster {
     pub hash: u64,
@@ -26,7 +26,6 @@ pub(super) struct Roster {
 }
 
 impl Rosters {
-    /// Lists the services of these rules.
     pub fn of(rules: &RuleSet) -> Self {
         let mut groups = BTreeMap::<VipName, Roster>::new();
         for service in rules.services.values().filter(|service| !service.no_vip_probe).take(MAX_SERVICES) {

@@ -10,7 +10,7 @@ use crate::{
 };
 use std::net::IpAddr;
 
-/// How probes of one endpoint leave this node.
+/// The source address and interface for the probes of one endpoint.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Route {
     pub source: IpAddr,

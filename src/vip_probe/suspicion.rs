@@ -1,4 +1,4 @@
-//! A director's memory that a service failed through it, which lowers its fitness. Pure.
+//! Remembers that a service failed through this director, which lowers its fitness.
 //!
 //! A director that has lost the VIP cannot be tested, so it stays suspected until a back-off ends,
 //! or until the service passes through it again.
@@ -14,9 +14,9 @@ use crate::{
 };
 use std::{collections::BTreeMap, time::Duration};
 
-/// The first back-off while the service fails through the current holder too,
+/// The initial back-off while the service also fails through the current holder.
 const BACK_OFF_IN_OUTAGE: Duration = Duration::from_secs(600);
-/// and while it works there.
+/// The initial back-off while the service works through the current holder.
 const BACK_OFF: Duration = Duration::from_secs(3600);
 /// The maximum number of times that further failures double the back-off.
 const MAX_DOUBLINGS: u32 = 5;
@@ -47,11 +47,21 @@ struct Record {
     is_retest: bool,
 }
 
-/// See the module's documentation.
+/// This director's suspicions, by VIP group.
+///
+/// ```text
+///          Failing               Standby              Holding
+///  none ──────────▶ suspected ──────────▶ backing off ──────────▶ retest
+///   ▲                  ▲                      │                     │
+///   │                  └──────────────────────┼────── Failing ──────┘
+///   └──── back-off over ──────────────────────┘
+/// ```
+///
+/// `Cleared` leads back to none from every state.
 #[derive(Clone, Debug, Default)]
 pub struct Suspicions {
     records: BTreeMap<VipName, Record>,
-    /// How many tenures in a row have failed.
+    /// The number of consecutive tenures that have failed.
     strikes: BTreeMap<VipName, u32>,
 }
 

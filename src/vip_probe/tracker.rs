@@ -1,4 +1,4 @@
-//! A prober's latest result for each endpoint, whose turn it is, and the report for gossip. Pure.
+//! Schedules a prober's endpoints, keeps their latest results and builds the report for gossip.
 
 use super::{
     diagnosis::Conclusion,
@@ -23,11 +23,11 @@ use std::{
     time::Duration,
 };
 
-/// Each endpoint is probed this often,
+/// Probe interval per endpoint.
 const PERIOD: Duration = Duration::from_secs(1);
-/// unless that takes more than 50 probes a second.
+/// Minimum time between two probes, which caps the rate at 50 a second.
 const SHORTEST_GAP: Duration = Duration::from_millis(20);
-/// Most failures, and most obstacles, in a report.
+/// Maximum failures, and maximum obstacles, in a report.
 const MAX_REPORTED: usize = 32;
 /// The pause after an inconclusive diagnosis grows from the first to the second.
 const PAUSE: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(30)];
@@ -112,7 +112,7 @@ impl Entry {
     }
 }
 
-/// See the module's documentation.
+/// The endpoints that this node probes, in round-robin order.
 #[derive(Debug, Default)]
 pub struct Tracker {
     duties: Duties,
@@ -156,7 +156,7 @@ impl Tracker {
         (self.duties, self.rosters) = (duties, rosters);
     }
 
-    /// Takes in the services that other probers find failing.
+    /// Records the services that other probers find failing.
     pub fn alarms(&mut self, alarms: BTreeSet<ServiceName>) {
         if !alarms.is_subset(&self.alarms) {
             let is_new = |key: &&Key| alarms.contains(&key.service) && !self.alarms.contains(&key.service);
@@ -182,7 +182,7 @@ impl Tracker {
         self.entries.get(key).and_then(|entry| entry.running).is_some_and(|(running, _)| running == serial)
     }
 
-    /// The job whose turn it is. `None`: that endpoint's previous job is still running.
+    /// The next job, or `None` if that endpoint's previous job is still running.
     pub fn next(&mut self, now: BootInstant) -> Option<Job> {
         let key = match self.urgent.pop_first() {
             Some(key) => key,

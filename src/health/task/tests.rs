@@ -343,7 +343,7 @@ fn many(servers: usize) -> HealthInputs {
 }
 
 #[tokio::test(start_paused = true)]
-async fn many_silent_servers_are_all_judged_with_a_bounded_number_of_probes_at_a_time() {
+async fn silent_servers_are_probed_with_bounded_concurrency() {
     let servers = SilentButOne::default();
     let node = Node::start(servers.clone(), many(5000), Instant::now(), Duration::ZERO);
     sleep(Duration::from_secs(12)).await;
@@ -352,18 +352,18 @@ async fn many_silent_servers_are_all_judged_with_a_bounded_number_of_probes_at_a
 }
 
 #[tokio::test(start_paused = true)]
-async fn silent_servers_do_not_delay_the_questions_to_others() {
+async fn silent_servers_do_not_delay_other_probes() {
     let servers = SilentButOne::default();
     let node = Node::start(servers.clone(), many(1500), Instant::now(), Duration::ZERO);
     sleep(Duration::from_secs(20)).await;
     assert_eq!(node.seen("s0"), Some(Finding::Up));
     servers.first.crashed.store(true, Ordering::Relaxed);
-    // An interval until it is asked, and two hasty questions more.
+    // One interval until the next probe, plus two retries.
     sleep(Duration::from_millis(1600)).await;
     assert_eq!(node.seen("s0"), Some(Finding::Down));
 }
 
-/// Each answer has other words, and takes another time.
+/// Returns a different reason and latency on every probe.
 #[derive(Clone, Default)]
 struct Chatty(Arc<AtomicUsize>);
 
@@ -380,7 +380,7 @@ impl Prober for Chatty {
 }
 
 #[tokio::test(start_paused = true)]
-async fn of_many_servers_a_change_of_words_alone_is_told_ten_times_as_rarely() {
+async fn reason_only_changes_are_debounced_longer() {
     let names: Vec<String> = (0..1200).map(|i| format!("s{i}")).collect();
     let targets: Vec<(&str, usize)> = names.iter().map(|name| (name.as_str(), 0)).collect();
     let mut node = Node::start(Chatty::default(), inputs(&targets), Instant::now(), Duration::ZERO);
@@ -390,6 +390,6 @@ async fn of_many_servers_a_change_of_words_alone_is_told_ten_times_as_rarely() {
     while tokio::time::timeout_at(end, node.said.changed()).await.is_ok() {
         told += 1;
     }
-    // Once in 100 ms, where findings are told once in 10 ms.
+    // Once per 100 ms, whereas state changes are published once per 10 ms.
     assert!((30..=100).contains(&told), "{told}");
 }

@@ -1,4 +1,4 @@
-//! Hears what real servers answer, on every interface.
+//! A packet socket that receives the replies to path probes on all interfaces.
 
 use crate::{
     in_path::packets::{FROM_PORT, Reply, reply},
@@ -11,34 +11,36 @@ use std::{
 };
 use tokio::io::{Interest, unix::AsyncFd};
 
-/// What is read of a frame.
+/// Bytes read of each frame.
 const HEAD_BYTES: usize = 256;
-/// Every kind of packet (`ETH_P_ALL`).
+/// `ETH_P_ALL`.
 const ALL: u16 = 3;
 /// `PACKET_IGNORE_OUTGOING` of linux/if_packet.h, since Linux 4.20.
 const IGNORE_OUTGOING: libc::c_int = 23;
 
-/// Hears TCP to [`FROM_PORT`], and echoes with that identifier. Frames can be sent by its socket, too.
+/// Receives TCP segments to [`SOURCE_PORT`] and echo replies with that identifier. Also used to
+/// send frames.
 #[derive(Debug)]
 pub struct Ear(AsyncFd<PacketSocket>);
 
 impl Ear {
-    /// From now on.
+    /// Opens the socket and starts receiving.
     ///
     /// # Errors
-    /// The system's: this needs `CAP_NET_RAW`.
+    /// Any socket error. This needs `CAP_NET_RAW`.
     pub fn open() -> io::Result<Self> {
         let socket = PacketSocket::open()?;
         socket.attach_filter(&answers())?;
-        // Otherwise the kernel would copy each packet that a busy director sends. One that does not know the option has none of the newer ones either.
+        // Without this the kernel copies every packet that a busy director sends. Old kernels lack
+        // the option.
         let _ = ignore_outgoing(&socket);
         socket.bind(&link_address(0, ALL)?)?;
-        // That it can send again would wake this process after each frame.
-        // SAFETY: the socket stays open, and is not replaced by another, as long as it is registered.
+        // Register for reading only: write readiness would wake the process after every frame.
+        // SAFETY: the socket keeps the same descriptor open while it is registered.
         Ok(Self(unsafe { AsyncFd::register_with_interest(socket, Interest::READABLE) }?))
     }
 
-    /// The next answer. Cancel-safe: a frame that was not taken stays in the socket.
+    /// Waits for the next reply. Cancel-safe.
     pub async fn hear(&self) -> io::Result<Reply> {
         loop {
             let mut ready = self.0.readable().await?;
@@ -49,7 +51,7 @@ impl Ear {
         }
     }
 
-    /// An answer that is there already; `None`: the next frame is none, or there is no frame.
+    /// Reads one frame without blocking. Returns `None` if there is none or it is not a reply.
     pub fn heard(&self) -> io::Result<Option<Reply>> {
         self.read().or_else(|error| if error.kind() == io::ErrorKind::WouldBlock { Ok(None) } else { Err(error) })
     }
@@ -65,16 +67,17 @@ impl Ear {
     }
 }
 
-/// The kernel looks at each frame, and gives those alone that this lets pass.
+/// The BPF program that passes only replies.
 fn answers() -> [SockFilter; 24] {
     let step = |code, jt, jf, k| SockFilter::new(code, jt, jf, k);
     let port = u32::from(FROM_PORT);
-    // Linux's networking/filter.rst. BPF_LD of a half word or byte, BPF_LDX of an IPv4 header's length, BPF_JEQ, BPF_RET.
+    // See Linux's networking/filter.rst. Uses BPF_LD (half word or byte), BPF_LDX (IPv4 header
+    // length), BPF_JEQ and BPF_RET.
     [
         step(0x28, 0, 0, 12),
         step(0x15, 11, 0, 0x86dd),
         step(0x15, 0, 19, 0x0800),
-        // IPv4: ICMP's type and identifier, or TCP's port.
+        // IPv4: the ICMP type and identifier, or the TCP port.
         step(0xb1, 0, 0, 14),
         step(0x30, 0, 0, 23),
         step(0x15, 5, 0, 6),
@@ -85,7 +88,7 @@ fn answers() -> [SockFilter; 24] {
         step(0x15, 12, 11, port),
         step(0x48, 0, 0, 16),
         step(0x15, 10, 9, port),
-        // The same of IPv6.
+        // IPv6: the same.
         step(0x30, 0, 0, 20),
         step(0x15, 5, 0, 6),
         step(0x15, 0, 6, 58),
@@ -102,8 +105,8 @@ fn answers() -> [SockFilter; 24] {
 
 fn ignore_outgoing(socket: &Socket) -> io::Result<()> {
     let on: libc::c_int = 1;
-    let length = libc::socklen_t::try_from(size_of_val(&on)).expect("an integer has a few bytes");
-    // SAFETY: the pointer is to an integer that lives until the call is over, and `length` is its size.
+    let length = libc::socklen_t::try_from(size_of_val(&on)).expect("an int is a few bytes");
+    // SAFETY: the pointer refers to an int that outlives the call, and `length` is its size.
     let done = unsafe {
         libc::setsockopt(socket.as_raw_fd(), libc::SOL_PACKET, IGNORE_OUTGOING, std::ptr::from_ref(&on).cast(), length)
     };
@@ -117,9 +120,9 @@ mod tests {
     use etherparse::{IpHeaders, PacketBuilder, PacketBuilderStep};
     use socket2::{Domain, Type};
 
-    /// A filter sees the same bytes of a datagram on a Unix socket as of a frame.
+    /// A filter sees a datagram on a Unix socket just as it sees a frame.
     #[test]
-    fn the_kernel_lets_answers_pass_and_nothing_else() {
+    fn filter_passes_only_replies() {
         let (sender, ear) = Socket::pair(Domain::UNIX, Type::DGRAM, None).unwrap();
         ear.attach_filter(&answers()).unwrap();
         ear.set_nonblocking(true).unwrap();

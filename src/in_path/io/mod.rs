@@ -1,4 +1,4 @@
-//! Sends questions and hears answers.
+//! Sends path probes and receives their replies.
 
 pub mod ear;
 pub mod way;

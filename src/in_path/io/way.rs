@@ -1,4 +1,5 @@
-//! The way of one question to a real server: to its Ethernet address, or through its tunnel, as IPVS would send it.
+//! The route of a path probe: to the server's MAC address or through its tunnel, as IPVS would send
+//! it.
 
 use super::ear::Ear;
 use crate::{
@@ -16,10 +17,11 @@ use std::{
 const IPV4_IN_IP: i32 = 4;
 const IPV6_IN_IP: i32 = 41;
 const GRE: i32 = 47;
-/// Sources that are in nobody's network (RFC 2544, RFC 5180): answers to them take the default route.
+/// Benchmarking addresses (RFC 2544, RFC 5180) that no network uses, so replies to them take the
+/// default route.
 const ELSEWHERE: (Ipv4Addr, Ipv6Addr) = (Ipv4Addr::new(198, 18, 0, 1), Ipv6Addr::new(0x2001, 2, 0, 0, 0, 0, 0, 1));
 
-/// How one question is sent.
+/// One probe packet and how to send it.
 #[derive(Debug)]
 pub struct Way {
     segment: Segment,
@@ -28,27 +30,24 @@ pub struct Way {
 
 #[derive(Debug)]
 enum By {
-    /// To a neighbour's Ethernet address.
+    /// An Ethernet frame to a neighbour.
     Frame { index: u32, from: Mac, to: Mac },
-    /// In a tunnel; the longest packet that fits the interface.
+    /// A tunnel, with the largest inner packet that fits the interface.
     Tunnel { server: IpAddr, tunnel: Tunnel, most: usize },
 }
 
-/// Why a question cannot be sent.
+/// Why a probe cannot be sent.
 #[derive(Debug, thiserror::Error)]
 pub enum NoWay {
-    /// The server is not found on a network of this machine.
-    #[error("nobody answers for the server on a network of this machine")]
+    #[error("the server is not a neighbour on any network of this machine")]
     NoNeighbour,
-    /// No address of this machine is of the VIP's family.
     #[error("this machine has no address of the VIP's family")]
     NoSource,
-    /// The system's.
     #[error(transparent)]
     System(#[from] io::Error),
 }
 
-/// This machine's addresses, and what is known of their interfaces. Each interface is read once, when a way first needs it.
+/// This machine's addresses, with details of their interfaces that are read on first use.
 #[derive(Debug, Default)]
 pub struct OwnLinks {
     addresses: Vec<InstalledAddress>,
@@ -57,23 +56,23 @@ pub struct OwnLinks {
 
 #[derive(Clone, Copy, Debug)]
 struct OwnInterface {
-    /// `None`: its frames are not Ethernet's (`ARPHRD_ETHER`). Answers are heard on such ones alone.
+    /// `None` if the interface is not Ethernet (`ARPHRD_ETHER`). Replies are only received on
+    /// Ethernet.
     mac: Option<Mac>,
     mtu: usize,
 }
 
 impl OwnLinks {
-    /// With the addresses that questions may come from.
+    /// Takes the addresses that probes may be sent from.
     pub const fn of(addresses: Vec<InstalledAddress>) -> Self {
         Self { addresses, interfaces: BTreeMap::new() }
     }
 
-    /// The addresses.
     pub fn addresses(&self) -> &[InstalledAddress] {
         &self.addresses
     }
 
-    /// Whether a server is in the network of one of them, and that network is an Ethernet.
+    /// Returns true if the server is on a directly attached Ethernet network.
     pub fn is_on_ethernet(&mut self, server: IpAddr) -> bool {
         let via = towards(&self.addresses, server);
         via.is_some_and(|via| interface(&mut self.interfaces, &via.interface).is_ok_and(|interface| interface.mac.is_some()))
@@ -91,13 +90,14 @@ fn interface(known: &mut BTreeMap<String, OwnInterface>, name: &str) -> io::Resu
     Ok(*known.entry(name.to_owned()).or_insert(OwnInterface { mac, mtu }))
 }
 
-/// The own address in the network of another one.
+/// The local address on the same network as `other`.
 pub fn towards(own: &[InstalledAddress], other: IpAddr) -> Option<&InstalledAddress> {
     own.iter().find(|own| own.is_in_network(other))
 }
 
-/// Where questions for `vip` come from: the own address in the network of `near`, or else any of the VIP's family. Where answers must come back through the director that
-/// translates them, it is an address of nobody: to one of this machine's they would find back by any way.
+/// The source address for probes of `vip`: the local address on the network of `near`, or else any
+/// of the VIP's family. With NAT it is an unused remote address, since a reply to a local one would
+/// not test the return path.
 pub fn source(own: &[InstalledAddress], forward: ForwardMethod, near: IpAddr, vip: IpAddr) -> Option<IpAddr> {
     if forward == ForwardMethod::Nat {
         return Some(if vip.is_ipv4() { ELSEWHERE.0.into() } else { ELSEWHERE.1.into() });
@@ -108,7 +108,7 @@ pub fn source(own: &[InstalledAddress], forward: ForwardMethod, near: IpAddr, vi
 }
 
 impl Way {
-    /// To a server that gets packets as `forward` says. `mac`: the server's, where it is a neighbour.
+    /// Builds the route to a server. `mac` is the server's MAC address, if it is a neighbour.
     pub fn to(
         server: IpAddr,
         forward: ForwardMethod,
@@ -133,17 +133,17 @@ impl Way {
         Ok(Self { segment, by })
     }
 
-    /// By which the answer is known.
+    /// The sequence number that identifies the reply.
     pub const fn sequence(&self) -> u32 {
         self.segment.sequence
     }
 
-    /// Whether it is through a tunnel, which may be too narrow for long packets.
+    /// Returns true for a tunnel, whose MTU may be too small for full-size packets.
     pub const fn is_tunnel(&self) -> bool {
         matches!(self.by, By::Tunnel { .. })
     }
 
-    /// The longest packet that fits into the tunnel; 0 where there is none.
+    /// The largest packet that fits into the tunnel, or 0 without a tunnel.
     pub const fn most_bytes(&self) -> usize {
         match self.by {
             By::Tunnel { most, .. } => most,
@@ -151,7 +151,7 @@ impl Way {
         }
     }
 
-    /// Sends the question, as long as it fits into the tunnel if `is_long`.
+    /// Sends the probe, padded to the tunnel's MTU if `is_long`.
     pub fn send(&self, ear: &Ear, is_long: bool) -> io::Result<()> {
         let heads = if self.segment.from.is_ipv4() { 40 } else { 60 };
         let padding = if is_long { self.most_bytes().saturating_sub(heads) } else { 0 };
@@ -159,7 +159,8 @@ impl Way {
         self.by.send(ear, &packet)
     }
 
-    /// Ends the connection that the question has begun. Where the kernel does not hear the answer, it does not do so. A server that misses this gives up by itself.
+    /// Resets the connection that the probe opened, since the kernel may not see the reply and do
+    /// so. A server that misses the reset times out by itself.
     pub fn end(&self, ear: &Ear) {
         let end = Segment { sequence: self.segment.sequence.wrapping_add(1), is_end: true, ..self.segment };
         if let Some(packet) = end.packet(0) {
@@ -179,7 +180,7 @@ impl By {
     }
 }
 
-/// Bytes between the outer IP header and the packet.
+/// Bytes between the outer IP header and the inner packet.
 const fn inner_head(tunnel: Tunnel) -> usize {
     match tunnel {
         Tunnel::Ipip => 0,
@@ -189,7 +190,8 @@ const fn inner_head(tunnel: Tunnel) -> usize {
     }
 }
 
-/// The socket does not stay open: on a real server it would be given a copy of each packet that comes by such a tunnel.
+/// Uses a short-lived socket: on a real server, an open raw socket would get a copy of every
+/// tunnelled packet.
 fn send_by_tunnel(server: IpAddr, tunnel: Tunnel, packet: &[u8]) -> io::Result<()> {
     let is_ipv6 = packet.first().is_some_and(|byte| byte >> 4 == 6);
     let (kind, protocol, port) = match tunnel {
@@ -199,7 +201,7 @@ fn send_by_tunnel(server: IpAddr, tunnel: Tunnel, packet: &[u8]) -> io::Result<(
     };
     let to = SocketAddr::new(server, port);
     let socket = Socket::new(Domain::for_address(to), kind.nonblocking().cloexec(), Some(Protocol::from(protocol)))?;
-    // BPF_RET: it hears nothing.
+    // BPF_RET 0: receive nothing.
     socket.attach_filter(&[SockFilter::new(0x06, 0, 0, 0)])?;
     socket.send_to(&encapsulated(tunnel, packet), &to.into()).map(drop)
 }

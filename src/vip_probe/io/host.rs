@@ -20,7 +20,7 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// How often the addresses are read again.
+/// Cache lifetime of the local addresses.
 const ADDRESSES_LAST: Duration = Duration::from_secs(5);
 /// An unused bypass is removed after this time, because its hooks cost every forwarded packet
 /// something. It outlasts `verify`, and keeps the transaction out of a failover.
@@ -31,13 +31,13 @@ const LINGER: Duration = Duration::from_secs(10);
 pub struct Origin {
     /// The addresses that probes may come from.
     pub addresses: Arc<Vec<InstalledAddress>>,
-    /// It has the services in its own IPVS.
+    /// True if the services are in this node's own IPVS.
     pub is_director: bool,
     /// The families whose bypass is in place.
     pub bypassed: BTreeSet<Family>,
 }
 
-/// See the module's documentation.
+/// Maintains the [`Origin`] and the nftables bypass.
 #[derive(Debug, Default)]
 pub struct Host {
     pub origin: Origin,
@@ -74,7 +74,7 @@ impl Host {
                     self.origin.bypassed.remove(&family);
                     has_failed = true;
                     if !self.is_failing {
-                        tracing::warn!(error = with_sources(&error), "cannot probe services through their vips");
+                        tracing::warn!(error = with_sources(&error), "cannot probe services through their VIPs");
                     }
                 }
             }
@@ -89,7 +89,7 @@ impl Host {
             self.origin.bypassed.remove(&family);
             // A table that stays behind affects only packets with the probes' mark.
             if let Err(error) = blocking(move || probe_bypass::set(family, false)).await {
-                tracing::debug!(error = with_sources(&error), "cannot remove the table for vip probes");
+                tracing::debug!(error = with_sources(&error), "cannot remove the nftables table for VIP probes");
             }
         }
     }

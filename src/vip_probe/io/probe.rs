@@ -35,8 +35,8 @@ const OVERDUE: Duration = Duration::from_millis(400);
 /// Keeps a failure well within one gossip value.
 const MAX_REASON_CHARS: usize = 160;
 
-/// Runs a job. `slots` bounds concurrent diagnoses, and `suspect` hears of a likely failure before
-/// it is confirmed. `None`: the attempt failed, and no diagnosis was due.
+/// Runs a job. `slots` bounds concurrent diagnoses, and `suspect` is called with a likely failure
+/// before it is confirmed. Returns `None` if the attempt failed and no diagnosis was due.
 pub async fn run(job: &Job, origin: &Origin, slots: &Semaphore, suspect: impl Fn(ProbeFailure)) -> Option<Conclusion> {
     let probe = Probe::new(job, origin);
     let concluded = async { probe?.run(slots, suspect).await }.await;
@@ -83,7 +83,7 @@ impl<'a> Probe<'a> {
             None if !self.job.diagnoses || self.job.is_confirmed => return Ok(None),
             None => {
                 symptom.iter().for_each(|symptom| suspect(self.failure(symptom.clone(), None)));
-                slots.acquire().await.expect("it is never closed")
+                slots.acquire().await.expect("the semaphore is never closed")
             }
         };
         let (mut diagnosis, mut has_warned) = (Diagnosis::new(self.endpoint), false);
@@ -141,7 +141,7 @@ impl<'a> Probe<'a> {
     async fn attempt(&self, attempt: Attempt, control: Option<Control>) -> Attempted {
         let Endpoint { address, protocol, .. } = *self.endpoint;
         if let Some(control) = control {
-            // A control that cannot be made vouches for nothing.
+            // A control that cannot run counts as failed.
             return Ok(self.control(control).await.unwrap_or(Err(Symptom::Unreachable)));
         }
         if let Some(check) = self.endpoint.check().filter(|_| attempt == Attempt::Check) {

@@ -30,9 +30,9 @@ use tokio_util::sync::CancellationToken;
 
 /// Debounce interval for changes of the view.
 const DEBOUNCE: Duration = Duration::from_millis(100);
-/// Time between samples of the connection table while a failure is new,
+/// Time between samples of the connection table while a failure is new.
 const FAST: Duration = Duration::from_millis(400);
-/// and afterwards. Back-offs are checked as often.
+/// Time between later samples, and between checks of the back-offs.
 const SLOW: Duration = Duration::from_secs(3);
 
 #[derive(Default)]
@@ -48,7 +48,7 @@ struct Director {
     suspicions: Suspicions,
 }
 
-/// Runs until `shutdown`. It does nothing on other nodes than directors.
+/// Runs until `shutdown`. Idle on nodes that are not directors.
 pub async fn run_holder(mut inputs: ProbeInputs, reconciled: watch::Receiver<ReconcileReport>, shutdown: CancellationToken) {
     let mut director = Director::default();
     loop {

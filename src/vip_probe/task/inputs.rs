@@ -15,11 +15,8 @@ use tokio::{
 /// The inputs and the output of the tasks.
 #[derive(Clone)]
 pub struct ProbeInputs {
-    /// This node.
     pub me: NodeName,
-    /// The replicated state.
     pub state: watch::Receiver<Arc<ClusterState>>,
-    /// The gossip view.
     pub view: watch::Receiver<Arc<ClusterView>>,
     /// This node's report, for gossip and for its fitness.
     pub report: watch::Sender<VipProbeReport>,
@@ -43,7 +40,7 @@ impl ProbeInputs {
     }
 }
 
-/// The rosters of the latest rules.
+/// The rosters of the latest configuration.
 #[derive(Default)]
 pub(super) struct CachedRosters(Option<(u64, Arc<Rosters>)>);
 

@@ -26,17 +26,16 @@ use tokio::{
 
 /// Members must answer `verify` within 10 s.
 const WITHIN: Duration = Duration::from_secs(7);
-/// Concurrent probes,
+/// Maximum concurrent probes.
 const AT_ONCE: usize = 64;
-/// and concurrent diagnoses.
+/// Maximum concurrent diagnoses.
 const DIAGNOSES: usize = 16;
-/// A node answers two questions of `verify` at a time.
+/// A node serves two `verify` requests at a time.
 const QUEUED: usize = 2;
 
 /// The result for one address and port of a service.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Probed {
-    /// The service.
     pub service: ServiceName,
     /// The VIP and port.
     pub address: SocketAddr,

@@ -36,7 +36,8 @@ use tokio_util::sync::CancellationToken;
 const DIAGNOSES: usize = 4;
 /// The least time between two plans. It grows with the time that planning takes.
 const REPLAN: Duration = Duration::from_millis(200);
-/// How often the bypass is checked. A diagnosis takes longer, so a flushed ruleset raises no alarm.
+/// Interval for checking the bypass. A diagnosis takes longer, so a flushed ruleset raises no
+/// alarm.
 const UPKEEP: Duration = Duration::from_secs(1);
 /// A job sends at most two. One that is dropped only delays the active director's evidence.
 const SUSPICIONS_QUEUED: usize = 64;

@@ -49,7 +49,7 @@ fn rate_and_report_are_bounded() {
 }
 
 #[test]
-fn repeated_pass_is_no_news() {
+fn repeated_pass_changes_nothing() {
     let mut tracker = tracker(0);
     assert_eq!([0, 1000].map(|at| probe(&mut tracker, at, Conclusion::Passed)), [true, false]);
     assert!(Bits::decode(&tracker.report().groups[&name("front")].passing).get(0));

@@ -83,7 +83,8 @@ async fn result(address: SocketAddr, kind: CheckKind) -> (Grade, String) {
     (answer.grade, answer.what.to_string())
 }
 
-/// Recorded from the servers of Debian 12: Postfix 3.7, Dovecot 2.3, vsftpd 3.0, Leafnode 1.12, Redis 7.0, OpenLDAP 2.5, MariaDB 10.11, PostgreSQL 15.
+/// Recorded from the servers of Debian 12: Postfix 3.7, Dovecot 2.3, vsftpd 3.0, Leafnode 1.12,
+/// Redis 7.0, OpenLDAP 2.5, MariaDB 10.11, PostgreSQL 15.
 #[tokio::test]
 async fn recorded_servers_pass() {
     const EHLO: &[u8] =

@@ -60,8 +60,8 @@ pub(super) fn verify_dates(certificate: &X509Certificate<'_>, now: UnixTime) -> 
     }
 }
 
-/// Follows the issuers of `leaf` through `chain` to one of `roots` (RFC 5280 §6.1). `is_signed` takes
-/// a subject public key info, a message and a signature.
+/// Follows the issuers of `leaf` through `chain` to one of `roots` (RFC 5280 §6.1). `is_signed`
+/// takes a subject public key info, a message and a signature.
 pub(super) fn verify_chain(
     leaf: &X509Certificate<'_>,
     chain: &[CertificateDer<'_>],
