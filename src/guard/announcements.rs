@@ -1,7 +1,6 @@
-//! Which VIPs are announced when: an interface sends so many announcements at once and then so many a millisecond, those of VIPs that have just come before
-//! repeats. Pure.
+//! Rate-limits VIP announcements with a token bucket per interface. New VIPs go before repeats.
 //!
-//! The announcements of hundreds of VIPs that move at once would overflow the queues of switches and routers.
+//! Announcing hundreds of VIPs at once would overflow the queues of switches and routers.
 
 use super::placement::Placement;
 use crate::clock::BootInstant;
@@ -11,33 +10,33 @@ use std::{
     time::Duration,
 };
 
-/// So many VIPs are announced at once, in two frames each: as many as the largest group of a lease has, so that one alone never waits. The last address of the
-/// largest group by VRRP waits for 24 ms.
+/// Burst size in VIPs, two frames each. Equals the largest leased group, so that a single group
+/// never waits. The last address of the largest VRRP group waits 24 ms.
 const AT_ONCE: u32 = 64;
-/// Then one in this time: 16 frames a millisecond. Of 1000 VIPs that move at once the last is announced 117 ms after the first.
+/// Interval per VIP after the burst: 16 frames per millisecond. Of 1000 VIPs, the last is announced
+/// 117 ms after the first.
 const EACH: Duration = Duration::from_micros(125);
-/// The guard's loop wakes for so many at a time.
+/// VIPs announced per wakeup of the event loop.
 const AT_A_TIME: u32 = 8;
 
-/// See the file's first line.
+/// Pending announcements, by interface.
 #[derive(Clone, Default, Debug)]
 pub struct Announcements(BTreeMap<String, Queue>);
 
-/// Of one interface.
 #[derive(Clone, Default, Debug)]
 struct Queue {
-    /// Have come, and were not announced yet.
+    /// New VIPs that have not been announced yet.
     first: BTreeSet<IpAddr>,
-    /// Are to be announced again.
+    /// VIPs due for a repeat.
     again: BTreeSet<IpAddr>,
-    /// Were announced since they came.
+    /// VIPs announced since they were installed.
     known: BTreeSet<IpAddr>,
-    /// When all that was sent would have been sent if there were one announcement in each [`EACH`].
+    /// Time at which the bucket is full again, at one announcement per [`INTERVAL`].
     paid: BootInstant,
 }
 
 impl Announcements {
-    /// These VIPs are on their interfaces and are to be announced.
+    /// Queues announcements for installed VIPs.
     pub fn put<'a>(&mut self, places: impl IntoIterator<Item = &'a Placement>) {
         for (interface, vip) in places {
             let queue = self.0.entry(interface.clone()).or_default();
@@ -46,7 +45,7 @@ impl Announcements {
         }
     }
 
-    /// These VIPs are let go: what was not announced yet is not announced any more.
+    /// Cancels pending announcements of released VIPs.
     pub fn forget<'a>(&mut self, places: impl IntoIterator<Item = &'a Placement>) {
         for (interface, address) in places {
             if let Some(queue) = self.0.get_mut(interface) {
@@ -57,13 +56,13 @@ impl Announcements {
         }
     }
 
-    /// What is to be announced now, by interface. It counts as announced.
+    /// Returns the VIPs to announce now, by interface, and marks them as announced.
     pub fn take_due(&mut self, now: BootInstant) -> Vec<(String, Vec<IpAddr>)> {
         let due = self.0.iter_mut().map(|(interface, queue)| (interface, queue.take_due(now)));
         due.filter(|(_, vips)| !vips.is_empty()).map(|(interface, vips)| (interface.clone(), vips)).collect()
     }
 
-    /// When [`Announcements::take_due`] has something to say; `None`: nothing waits.
+    /// Time of the next due announcement, if any is pending.
     pub fn deadline(&self) -> Option<BootInstant> {
         self.0.values().filter(|queue| !queue.is_empty()).map(Queue::free_at).min()
     }
@@ -74,7 +73,7 @@ impl Queue {
         self.first.is_empty() && self.again.is_empty()
     }
 
-    /// When as many may be sent as the loop wakes for.
+    /// Time at which a full batch may be sent.
     fn free_at(&self) -> BootInstant {
         self.paid.saturating_sub(EACH * (AT_ONCE - AT_A_TIME))
     }
@@ -111,7 +110,7 @@ mod tests {
         of.map(|n| IpAddr::V4(Ipv4Addr::from_bits(0x0a00_0000 + n))).collect()
     }
 
-    /// Sends whatever is due as soon as it is: when, and which.
+    /// Drains the queue and returns each batch with its time.
     fn sends(queue: &mut Announcements, from: u64) -> Vec<(u64, Vec<IpAddr>)> {
         let mut log = Vec::new();
         while let Some(due) = queue.deadline() {
@@ -123,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_of_a_lease_that_comes_alone_does_not_wait_whatever_its_size() {
+    fn single_leased_group_never_waits() {
         let mut queue = Announcements::default();
         queue.put(&on("eth0", 0..64));
         assert_eq!(sends(&mut queue, 0), [(0, vips(0..64))]);
@@ -131,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn of_267_that_come_at_once_the_last_is_announced_within_26_ms_and_of_1000_within_120() {
+    fn large_moves_are_announced_within_bounds() {
         for (many, most) in [(267, 26_000), (1000, 120_000)] {
             let mut queue = Announcements::default();
             queue.put(&on("eth0", 0..many));
@@ -144,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_just_come_goes_before_repeats_and_who_was_let_go_is_not_announced() {
+    fn new_vips_precede_repeats_and_released_are_dropped() {
         let mut queue = Announcements::default();
         queue.put(&on("eth0", 0..64));
         assert_eq!(queue.take_due(at(0)).len(), 1);
@@ -154,13 +153,13 @@ mod tests {
         queue.forget(&let_go.collect::<Vec<_>>());
         let sent: Vec<IpAddr> = sends(&mut queue, 0).into_iter().flat_map(|(_, vips)| vips).collect();
         assert_eq!(sent, [vips(100..105), vips(107..110), vips(0..3), vips(4..10)].concat());
-        // One that comes again has just come.
+        // A reinstalled VIP counts as new.
         queue.put(&on("eth0", 0..4));
         assert_eq!(queue.take_due(at(20_000)), [("eth0".to_owned(), [vips(3..4), vips(0..3)].concat())]);
     }
 
     #[test]
-    fn interfaces_do_not_wait_for_each_other() {
+    fn interfaces_are_limited_independently() {
         let mut queue = Announcements::default();
         queue.put(&on("eth0", 0..100));
         queue.put(&on("eth1", 0..100));

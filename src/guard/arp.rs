@@ -1,35 +1,34 @@
-//! ARP announcements and probes as bytes on Ethernet (RFC 826, RFC 5227 §3), and when they are sent.
+//! Builds and parses ARP frames (RFC 826, RFC 5227), and schedules gratuitous ARP.
 
 use crate::{clock::BootInstant, model::Mac, vip::ArpSeen};
 use std::{net::Ipv4Addr, time::Duration};
 
-/// Length of an announcement's frame.
 pub const FRAME_BYTES: usize = 42;
 
 const BROADCAST: Mac = Mac([0xff; 6]);
-/// Where an Ethernet address is not known.
+/// Placeholder for an unknown MAC.
 const NOBODY: Mac = Mac([0; 6]);
 const REQUEST: u16 = 1;
 const REPLY: u16 = 2;
 
-/// Both forms of "`vip` is at `mac`": neighbours differ in which one they learn from, so both are sent.
+/// Returns both forms of gratuitous ARP, because neighbours differ in which one they accept.
 pub fn announcements(mac: Mac, vip: Ipv4Addr) -> [[u8; FRAME_BYTES]; 2] {
     // RFC 5227's announcement is a request with an empty target; the older gratuitous reply repeats the sender (RFC 5944 §4.6).
     [frame(REQUEST, mac, vip, NOBODY, vip), frame(REPLY, mac, vip, mac, vip)]
 }
 
-/// "Who has `address`?", asked without an address of one's own (RFC 5227 §2.1.1).
+/// An ARP probe, with no sender address (RFC 5227 §2.1.1).
 pub fn probe(mac: Mac, address: Ipv4Addr) -> [u8; FRAME_BYTES] {
     frame(REQUEST, mac, Ipv4Addr::UNSPECIFIED, NOBODY, address)
 }
 
-/// "Who has `address`?", asked by who does not want it. It names its own Ethernet address as the target's, which nobody reads but [`seen`]: a probe would keep
-/// directors from taking the address.
+/// An ARP request from a host that does not want the address. Its own MAC is in the target field,
+/// which only [`classify`] reads. A real probe would make directors in fallback mode back off.
 pub fn question(mac: Mac, address: Ipv4Addr) -> [u8; FRAME_BYTES] {
     frame(REQUEST, mac, Ipv4Addr::UNSPECIFIED, mac, address)
 }
 
-/// Who says in an ARP frame that it has which address; `None` where that is not said.
+/// The sender's IP and MAC address, if the frame has them.
 pub fn sender(frame: &[u8]) -> Option<(Ipv4Addr, Mac)> {
     let frame: &[u8; FRAME_BYTES] = frame.first_chunk()?;
     let mac = Mac(*frame[22..].first_chunk()?);
@@ -37,7 +36,7 @@ pub fn sender(frame: &[u8]) -> Option<(Ipv4Addr, Mac)> {
     (frame[12..20] == HEAD && !address.is_unspecified()).then_some((address, mac))
 }
 
-/// Who says in an ARP frame what of which address: that it has it, or that it looks whether anybody has, to take it (RFC 5227 §2.1.1).
+/// Classifies a frame as a claim of an address or a probe for it (RFC 5227 §2.1.1).
 pub fn seen(frame: &[u8]) -> Option<(Ipv4Addr, Mac, ArpSeen)> {
     if let Some((address, mac)) = sender(frame) {
         return Some((address, mac, ArpSeen::Claim));
@@ -50,7 +49,7 @@ pub fn seen(frame: &[u8]) -> Option<(Ipv4Addr, Mac, ArpSeen)> {
     (is_request && !is_question).then_some((target, mac, ArpSeen::Probe))
 }
 
-/// EtherType ARP; Ethernet, IPv4, lengths of their addresses.
+/// EtherType ARP, hardware type Ethernet, protocol IPv4, and their address lengths.
 const HEAD: [u8; 8] = [0x08, 0x06, 0, 1, 0x08, 0x00, 6, 4];
 
 fn frame(operation: u16, mac: Mac, own: Ipv4Addr, target: Mac, wanted: Ipv4Addr) -> [u8; FRAME_BYTES] {
@@ -59,7 +58,8 @@ fn frame(operation: u16, mac: Mac, own: Ipv4Addr, target: Mac, wanted: Ipv4Addr)
     fields.concat().try_into().expect("the fields of an ARP frame are 42 bytes")
 }
 
-/// When a held VIP is announced: several times at take-over, because a frame may be lost and a switch may still be learning, then rarely, for neighbours that missed it all.
+/// Announcement schedule of a held VIP. A quick series follows the takeover, because frames can be
+/// lost and switches may still be learning. Rare repeats reach neighbours that missed them all.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Burst {
     taken: BootInstant,
@@ -67,7 +67,7 @@ pub struct Burst {
     next: BootInstant,
 }
 
-/// After take-over.
+/// Offsets from the takeover.
 const AFTER: [Duration; 6] = [
     Duration::ZERO,
     Duration::from_millis(30),
@@ -76,21 +76,20 @@ const AFTER: [Duration; 6] = [
     Duration::from_secs(1),
     Duration::from_secs(3),
 ];
-/// From then on.
+/// Interval of later repeats.
 const REPEAT: Duration = Duration::from_secs(45);
 
 impl Burst {
-    /// The first is due at once.
+    /// The first announcement is due immediately.
     pub fn start(taken: BootInstant) -> Self {
         Self { taken, sent: 0, next: taken + AFTER[0] }
     }
 
-    /// When the next announcement is due.
     pub fn deadline(&self) -> BootInstant {
         self.next
     }
 
-    /// Whether one is due. If so it counts as sent; those that a late guard has missed are skipped.
+    /// Returns true if an announcement is due and marks it as sent. Missed ones are skipped.
     pub fn take_due(&mut self, now: BootInstant) -> bool {
         if now < self.next {
             return false;
@@ -115,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn announcements_are_the_bytes_of_the_rfc() {
+    fn announcements_match_rfc_layout() {
         let [request, reply] = announcements(Mac([2, 0, 0, 0, 0, 1]), Ipv4Addr::new(192, 0, 2, 10));
         let hex = |frame: [u8; FRAME_BYTES]| frame.map(|byte| format!("{byte:02x}")).concat();
         let ethernet = "ffffffffffff".to_owned() + "020000000001" + "0806" + "0001" + "0800" + "06" + "04";
@@ -124,27 +123,27 @@ mod tests {
     }
 
     #[test]
-    fn a_probe_has_no_sender_and_an_answer_to_it_has() {
+    fn probes_queries_and_claims_are_classified() {
         let (me, other, vip) = (Mac([2, 0, 0, 0, 0, 1]), Mac([2, 0, 0, 0, 0, 2]), Ipv4Addr::new(192, 0, 2, 10));
         let probe = probe(me, vip);
         assert_eq!(probe[20..42], [&[0, 1][..], &me.0, &[0; 4], &[0; 6], &vip.octets()].concat());
         assert_eq!(sender(&probe), None);
         let answer = frame(REPLY, other, vip, me, Ipv4Addr::UNSPECIFIED);
         assert_eq!(sender(&answer), Some((vip, other)));
-        assert_eq!(sender(&[&answer[..], &[0; 18]].concat()), Some((vip, other)), "padded to the shortest frame");
+        assert_eq!(sender(&[&answer[..], &[0; 18]].concat()), Some((vip, other)), "padded to the minimum frame size");
         assert_eq!(sender(&answer[..41]), None);
         assert_eq!(seen(&probe), Some((vip, me, ArpSeen::Probe)));
         assert_eq!(seen(&answer), Some((vip, other, ArpSeen::Claim)));
-        assert_eq!(seen(&frame(REPLY, other, Ipv4Addr::UNSPECIFIED, me, vip)), None, "only who asks looks for an address");
+        assert_eq!(seen(&frame(REPLY, other, Ipv4Addr::UNSPECIFIED, me, vip)), None, "only a request can be a probe");
         assert_eq!(seen(&probe[..41]), None);
-        assert_eq!((sender(&question(me, vip)), seen(&question(me, vip))), (None, None), "who only asks does not want it");
+        assert_eq!((sender(&question(me, vip)), seen(&question(me, vip))), (None, None), "a query is neither a claim nor a probe");
         let mut other_type = answer;
         other_type[13] = 0;
         assert_eq!(sender(&other_type), None);
     }
 
     #[test]
-    fn a_punctual_guard_announces_six_times_and_then_every_45_seconds() {
+    fn schedule_is_six_quick_then_every_45_s() {
         let mut burst = Burst::start(at(0));
         let mut sent = Vec::new();
         for _ in 0..8 {
@@ -157,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_guard_announces_once_for_all_it_missed() {
+    fn missed_announcements_are_skipped() {
         let mut burst = Burst::start(at(0));
         assert!(burst.take_due(at(500)));
         assert_eq!(burst.deadline(), at(1000));

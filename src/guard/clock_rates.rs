@@ -1,8 +1,10 @@
-//! Whether the clocks of other guards run at the rate of this node's, as the leases assume (docs/lease.md, "What is assumed"). Pure.
+//! Checks that other guards' clocks run at the same rate as this node's, as leases assume
+//! (docs/internals/lease.md, "Clock rates").
 //!
-//! Every datagram says what its sender's clock showed when it was made, which reading of the receiver's clock the sender had heard last, and what its own clock
-//! showed then. So the receiver knows, however long datagrams were under way, that the other clock showed the one reading after it had itself made the reading
-//! that was heard, and the other one before the datagram came. Two datagrams bound the rate of the other clock from both sides.
+//! Every datagram carries the sender's clock, the last reading it received from the receiver, and
+//! the time of that receipt. Whatever the network delay, the receipt came after the echoed reading,
+//! and the sender's reading came before the datagram arrived. Two datagrams therefore bound the
+//! peer's rate from both sides.
 
 use crate::{clock::BootInstant, model::NodeId};
 use serde::{Deserialize, Serialize};
@@ -16,32 +18,32 @@ mod judge;
 use judge::Bounds;
 pub use judge::{OwnClock, Rate, percent};
 
-/// A rate is judged only if it is known this well: 0.2%.
+/// A rate is evaluated only if its bounds are within 0.2%.
 const UNCERTAIN_PPM: i64 = 2_000;
-/// From one reading to the next one that it is compared with,
+/// Minimum time between two compared samples.
 const SHORTEST: Duration = Duration::from_secs(5);
-/// and at most.
+/// Maximum time between two compared samples.
 const LONGEST: Duration = Duration::from_secs(60);
-/// Of a peer that was silent for so long nothing is known any more. Who asks for a lease asks more often.
+/// A peer's rate becomes unknown after this much silence. Lease requests are far more frequent.
 const SILENT: Duration = Duration::from_secs(15);
-/// The most exact reading of each second is kept, for two windows of [`LONGEST`].
+/// One sample per second, the most precise, for two windows of [`MAX_WINDOW`].
 const MOST_SAMPLES: usize = 122;
-/// More than this many do not exchange leases. Whoever comes later is not compared with.
+/// Fewer nodes than this exchange leases. Further peers are not compared.
 const MOST_PEERS: usize = 64;
 
-/// What a datagram says of clocks.
+/// The timestamps in a lease datagram.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct ClockStamp {
     /// The sender's boot-time clock, in nanoseconds.
     pub read_ns: u64,
-    /// The latest reading of the receiver's clock, of its present session, that the sender has heard; 0: none.
+    /// The last reading that the sender received from the receiver's current session, or 0.
     pub heard_ns: u64,
-    /// The sender's clock when it heard that.
+    /// The sender's clock when it received that reading.
     pub heard_at_ns: u64,
 }
 
 impl ClockStamp {
-    /// Of a datagram that is made now. `heard`: a reading of the receiver's clock, and when it came.
+    /// Stamps a datagram sent at `now`. `echo` is the receiver's last reading and its arrival time.
     pub fn new(now: BootInstant, heard: Option<(u64, BootInstant)>) -> Self {
         let nanos = |at: BootInstant| u64::try_from(at.since_boot().as_nanos()).unwrap_or(u64::MAX);
         let (heard_ns, heard_at_ns) = heard.map_or((0, 0), |(heard_ns, at)| (heard_ns, nanos(at)));
@@ -49,36 +51,35 @@ impl ClockStamp {
     }
 }
 
-/// Two readings of another clock, and what is known by one's own of when they were made.
+/// Two readings of a peer's clock, each with a bound in local time.
 #[derive(Clone, Copy, Debug)]
 struct Sample {
-    /// This one was made
+    /// The peer's clock when it received this node's reading.
     earlier: Duration,
-    /// after that.
+    /// Local lower bound for `earlier`.
     not_before: BootInstant,
-    /// This one was made
+    /// The peer's clock when it sent the datagram.
     read: Duration,
-    /// before that.
+    /// Local upper bound for `read`.
     not_after: BootInstant,
 }
 
 impl Sample {
-    /// For how long the two datagrams were under way, nearly.
+    /// Approximate round-trip time.
     fn width(&self) -> Duration {
         (self.not_after - self.not_before).saturating_sub(self.read.saturating_sub(self.earlier))
     }
 }
 
-/// Another guard's clock.
 #[derive(Clone, Debug)]
 struct Peer {
     session: u64,
-    /// In the order in which they were made.
+    /// In chronological order.
     samples: VecDeque<Sample>,
     rate: Rate,
 }
 
-/// See the file's first line.
+/// Clock rate estimates for all peers, and the resulting state of the local clock.
 #[derive(Clone, Debug)]
 pub struct ClockRates {
     me: NodeId,
@@ -88,17 +89,16 @@ pub struct ClockRates {
 }
 
 impl ClockRates {
-    /// Nothing is known yet.
     pub fn new(me: NodeId) -> Self {
         Self { me, voters: BTreeSet::new(), peers: BTreeMap::new(), own: OwnClock::Good }
     }
 
-    /// Whose clocks count: those that vote.
+    /// Only voters' clocks count when evaluating the local clock.
     pub fn set_voters(&mut self, voters: BTreeSet<NodeId>) {
         self.voters = voters;
     }
 
-    /// A datagram has come, of this session of its sender's guard. Returns whether something is known now that was not before.
+    /// Records a datagram's timestamps. Returns true if any assessment changed.
     pub fn heard(&mut self, from: NodeId, session: u64, stamp: ClockStamp, now: BootInstant) -> bool {
         let not_before = BootInstant::from_boot(Duration::from_nanos(stamp.heard_ns));
         let is_known = self.peers.contains_key(&from) || self.peers.len() < MOST_PEERS;
@@ -111,17 +111,16 @@ impl ClockRates {
         peer.take(session, sample) && self.judge(now)
     }
 
-    /// What other clocks say of this node's.
     pub fn own(&self) -> OwnClock {
         self.own
     }
 
-    /// How fast the clocks of others run that this node has compared its own with.
+    /// The rates of all compared peers, relative to the local clock.
     pub fn rates(&self) -> impl Iterator<Item = (NodeId, Rate)> + '_ {
         self.peers.iter().map(|(node, peer)| (*node, peer.rate))
     }
 
-    /// Returns whether that has changed anything.
+    /// Re-evaluates all clocks. Returns true if anything changed.
     fn judge(&mut self, now: BootInstant) -> bool {
         let mut changed = false;
         for peer in self.peers.values_mut() {
@@ -144,10 +143,10 @@ impl Peer {
         Self { session, samples: VecDeque::new(), rate: Rate::Unknown }
     }
 
-    /// Keeps the most exact sample of each second. Returns whether a second is over.
+    /// Keeps the most precise sample of each second. Returns true when a second is complete.
     fn take(&mut self, session: u64, sample: Sample) -> bool {
         if session != self.session {
-            // Another start of its guard, perhaps of its machine, whose clock then began anew.
+            // The peer's guard restarted, and a reboot may have reset its clock.
             *self = Self::new(session);
         }
         let Some(last) = self.samples.back_mut() else {
@@ -155,7 +154,7 @@ impl Peer {
             return false;
         };
         if sample.read < last.read {
-            // It was overtaken.
+            // Reordered datagram.
             return false;
         }
         if sample.not_after > last.not_after + SILENT {
@@ -176,17 +175,18 @@ impl Peer {
         true
     }
 
-    /// Two windows that follow each other must agree: a clock that has only jumped, because its machine was suspended or paused, differs in one of them.
+    /// Two consecutive windows must agree. A clock that only jumped, after a suspend or pause,
+    /// deviates in just one.
     fn judge(&self, now: BootInstant) -> Rate {
         let is_silent = self.samples.back().is_none_or(|newest| now - newest.not_after >= SILENT);
-        // The second of the newest one is not over, so that a more exact one may follow.
+        // Skip the newest sample: a more precise one may still arrive in its second.
         let Some(last) = self.samples.iter().rev().nth(1).filter(|_| !is_silent) else { return Rate::Unknown };
         let Some((middle, later)) = self.before(last) else { return self.rate };
         let Some((_, earlier)) = self.before(middle) else { return self.rate };
         Rate::of([earlier, later]).unwrap_or(self.rate)
     }
 
-    /// The last sample before `end` that bounds the rate well.
+    /// The latest sample before `end` that bounds the rate tightly enough.
     fn before(&self, end: &Sample) -> Option<(&Sample, Bounds)> {
         let in_time = self.samples.iter().rev().skip_while(|begin| begin.not_after + SHORTEST > end.not_before);
         in_time
@@ -195,7 +195,7 @@ impl Peer {
     }
 }
 
-/// `None`: they are not known well enough.
+/// Returns `None` if the bounds are too wide.
 fn bounds(begin: &Sample, end: &Sample) -> Option<Bounds> {
     let faster_ppm = |from: Duration, to: Duration, passed: Duration| {
         let rate = (to.checked_sub(from)?.as_nanos() * 1_000_000).checked_div(passed.as_nanos())?;
@@ -203,7 +203,7 @@ fn bounds(begin: &Sample, end: &Sample) -> Option<Bounds> {
     };
     let least_ppm = faster_ppm(begin.earlier, end.read, end.not_after - begin.not_before)?;
     let most_ppm = faster_ppm(begin.read, end.earlier, end.not_before - begin.not_after)?;
-    // A clock that lies may have its most below its least.
+    // Forged timestamps can put the upper bound below the lower one.
     (0..=UNCERTAIN_PPM).contains(&most_ppm.saturating_sub(least_ppm)).then_some(Bounds { least_ppm, most_ppm })
 }
 

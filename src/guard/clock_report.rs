@@ -1,4 +1,4 @@
-//! What is said of clocks, in the log and in `status`.
+//! Reports clock rate problems in the log and in `status`.
 
 use super::{
     clock_rates::{ClockRates, OwnClock, Rate, percent},
@@ -7,21 +7,20 @@ use super::{
 use crate::model::NodeId;
 use std::collections::BTreeMap;
 
-/// What this node knows of clocks, and what it has said of them.
+/// The clock rate estimates, and what has been reported about them.
 pub struct Clocks {
-    /// What it knows.
     pub rates: ClockRates,
     said_of: BTreeMap<NodeId, Rate>,
     said: OwnClock,
 }
 
 impl Clocks {
-    /// Nothing is known yet.
     pub fn new(me: NodeId) -> Self {
         Self { rates: ClockRates::new(me), said_of: BTreeMap::new(), said: OwnClock::Good }
     }
 
-    /// One line for each thing that a person should look at. Where this node's own clock is wrong, it says nothing of those that differ from it.
+    /// Current clock problems. If the local clock is wrong, peers that differ from it are not
+    /// listed.
     pub fn problems(&self) -> Vec<GuardProblem> {
         match self.said.deviation() {
             Some(deviation) => vec![GuardProblem::OwnClock { deviation }],
@@ -33,24 +32,24 @@ impl Clocks {
         }
     }
 
-    /// Logs what has changed. Returns the state of this node's clock if that has.
+    /// Logs changes. Returns the local clock's state if it changed.
     pub fn say(&mut self) -> Option<OwnClock> {
         let own = self.rates.own();
         for (node, rate) in self.rates.rates() {
             let before = self.said_of.insert(node, rate).unwrap_or(Rate::Unknown);
             match runs(rate) {
                 _ if rate.is_alike(before) => (),
-                Some(rate) => tracing::warn!(%node, rate, "clock of another node runs at another rate than this one's"),
+                Some(rate) => tracing::warn!(%node, rate, "peer clock rate differs from the local clock"),
                 None if rate == Rate::Within && runs(before).is_some() => {
-                    tracing::info!(%node, "clock of another node runs at the rate of this one's again");
+                    tracing::info!(%node, "peer clock rate is back to normal");
                 }
                 None => (),
             }
         }
         let changed = !own.is_alike(std::mem::replace(&mut self.said, own));
         match own.trouble() {
-            Some(why) if changed => tracing::error!(why, "clock of this node is wrong, it leaves vips to other directors"),
-            None if changed => tracing::info!("clock of this node runs at the rate of the others' again"),
+            Some(why) if changed => tracing::error!(why, "local clock rate is wrong; releasing VIPs to other directors"),
+            None if changed => tracing::info!("local clock rate is back to normal"),
             _ => (),
         }
         changed.then_some(own)

@@ -1,4 +1,4 @@
-//! What this node's part in the leases wants done.
+//! Effects of `Leases`, which the executor applies.
 
 use super::placement::{Placement, VirtualLink};
 use crate::{
@@ -13,112 +13,95 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-/// How this node has come to hold a group.
+/// The mechanism by which this node holds a group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum HeldBy {
-    /// A majority of the voters has granted a lease.
+    /// A majority of the voters granted a lease.
     Lease,
-    /// None answers, and no other director that is heard holds it.
+    /// No majority responds, and no reachable director holds the group.
     Fallback,
     /// Its virtual router is MASTER.
     Vrrp,
 }
 
-/// What is to be done, in this order.
+/// An action for the driver. Effects are applied in order.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Effect {
-    /// Send a datagram.
+    /// Send a lease message.
     Send {
-        /// Where.
         to: SocketAddr,
-        /// What.
         message: LeaseMessage,
     },
-    /// Put addresses on, or refresh them, for as long as the lease lasts. Not at each renewal: only where the kernel would take them off too early.
+    /// Add or refresh addresses for the duration of the lease. Emitted on a renewal only if their
+    /// kernel lifetime would end too early.
     Install {
-        /// For this group.
         group: VipName,
-        /// Which and where.
         places: BTreeSet<Placement>,
-        /// On which link those of its interface are; `None`: on the interface itself.
+        /// The virtual MAC link for the addresses on the group's interface, if any.
         link: Option<VirtualLink>,
-        /// Which of them have been there since they were put on: where one is not, somebody else has removed it.
+        /// Addresses that should already be present. A missing one was removed by another program.
         kept: BTreeSet<Placement>,
-        /// Which the group no longer has: take them off.
+        /// Addresses that have left the group and must be removed.
         stale: BTreeSet<Placement>,
-        /// Local end of the lease.
+        /// Lease expiry on this node's clock.
         until: BootInstant,
-        /// First installation of this holding.
+        /// True for the first installation after winning the group.
         fresh: bool,
-        /// Label of this holding.
         epoch: u64,
-        /// How this node has come to hold it.
         by: HeldBy,
-        /// What becomes of packets afterwards.
+        /// Treatment of packets after the lease expires.
         packets: Packets,
-        /// Routes and rules that are to be there with the addresses.
+        /// Routes and rules to install with the addresses.
         ways: BTreeSet<VipWay>,
     },
-    /// All that is on interfaces may be there until then at least: the kernel's fence is told. The end of what comes to an interface is in [`Effect::Install`], too.
+    /// Renew the kernel fence for all installed addresses. New addresses get their expiry from
+    /// [`Effect::Install`].
     Extend {
-        /// The first local end of all leases.
+        /// The earliest expiry of all leases.
         until: BootInstant,
     },
-    /// Take addresses off now.
+    /// Remove addresses now.
     Remove {
-        /// For this group.
         group: VipName,
-        /// Which and where.
         places: BTreeSet<Placement>,
-        /// In one line, for the log.
+        /// One-line reason for the log.
         why: &'static str,
-        /// Label of the holding that ends; `None`: it was not held, and this only makes sure.
+        /// The epoch that ends, or `None` for a precautionary removal of a group that was not held.
         epoch: Option<u64>,
     },
-    /// Have the kernel's fence keep this node from answering for these addresses, and announce them no more; packets that come for them are let through.
-    /// Answered with [`LeaseEvent::Closed`](super::leases::LeaseEvent::Closed) or [`LeaseEvent::Unfenced`](super::leases::LeaseEvent::Unfenced).
+    /// Close the fence for ARP and neighbour discovery and stop announcing, but keep forwarding
+    /// packets. Confirm with `LeaseEvent::Closed` or `LeaseEvent::Unfenced`.
     Close {
-        /// For this group.
         group: VipName,
-        /// Which and where.
         places: BTreeSet<Placement>,
     },
-    /// Ask the neighbours who has these addresses, and listen on these interfaces for what others say of them.
-    /// Answered with [`LeaseEvent::CannotLook`](super::leases::LeaseEvent::CannotLook) where that cannot be done, or there is nothing to ask for.
+    /// Probe for other owners of these addresses. Report `LeaseEvent::ProbeFailed` if that fails or
+    /// there is nothing to probe.
     Probe {
-        /// For this group.
         group: VipName,
-        /// Which, by interface.
+        /// Addresses by interface.
         vips: BTreeMap<String, Vec<IpAddr>>,
     },
-    /// Send a VRRP advertisement now. Answered with [`LeaseEvent::Unsent`](super::leases::LeaseEvent::Unsent) where that cannot be done.
+    /// Send a VRRP advertisement. Report `LeaseEvent::AdvertFailed` if that fails.
     Advertise {
-        /// For this group.
         group: VipName,
-        /// On this interface.
         interface: String,
-        /// From this address of it.
         source: IpAddr,
-        /// To these.
         to: Vec<IpAddr>,
-        /// What it says.
         advertisement: Advertisement,
-        /// Its signature, if it has one.
+        /// The signature, if any.
         trailer: Option<Trailer>,
-        /// What its checksum covers.
         checksum: ChecksumForm,
     },
-    /// Tell the neighbours that the VIPs are here.
+    /// Announce the VIPs by gratuitous ARP or neighbour advertisement.
     Announce {
-        /// For this group.
         group: VipName,
-        /// Which and where.
         places: BTreeSet<Placement>,
     },
 }
 
 impl Effect {
-    /// Whether it belongs to every renewal: it changes nothing that anybody is told of.
+    /// Returns true for effects of ordinary renewals, which change no reported state.
     pub fn is_routine(&self) -> bool {
         match self {
             Effect::Send { .. } | Effect::Extend { .. } | Effect::Probe { .. } | Effect::Advertise { .. } => true,

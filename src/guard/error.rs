@@ -1,4 +1,4 @@
-//! Why a guard does not start, or does not go on.
+//! Fatal errors of the guard.
 
 use super::io::{lock::LockError, runner::RunnerStartError};
 use crate::{
@@ -8,55 +8,51 @@ use crate::{
 };
 use std::{net::SocketAddr, path::PathBuf};
 
-/// Why a guard could not start, or go on.
+/// An error that keeps the guard from starting or continuing.
 #[derive(Debug, thiserror::Error)]
 pub enum GuardError {
-    /// The data directory is not this agent's.
+    /// The data directory could not be locked.
     #[error(transparent)]
     Lock(#[from] LockError),
-    /// Scripts are configured and cannot be run.
+    /// Scripts are configured but cannot be run.
     #[error(transparent)]
     Runner(#[from] RunnerStartError),
-    /// It would run with more rights than it needs.
+    /// Dropping privileges failed.
     #[error(transparent)]
     Privilege(#[from] PrivilegeError),
-    /// The runtime, its timer or its signals.
+    /// Setting up the runtime, timer or signal handlers failed.
     #[error("cannot set up the guard's event loop")]
     Runtime(#[source] std::io::Error),
-    /// One of its threads ended, which none does by itself.
-    #[error("the guard's thread `{0}` has ended")]
+    /// A helper thread exited, which never happens normally.
+    #[error("guard thread `{0}` exited unexpectedly")]
     Thread(&'static str),
-    /// One of its threads waits, and so the guard would.
+    /// A helper thread is stuck in the kernel.
     #[error(
-        "the kernel has kept the guard's thread `{0}` waiting for too long: does another program change interfaces without end?"
+        "guard thread `{0}` timed out waiting for the kernel: check for another program that keeps changing interfaces"
     )]
     Waits(&'static str),
-    /// The UDP address.
-    #[error("cannot listen on {listen} (udp): is no other lvs-agent running?")]
+    #[error("cannot listen on {listen} (udp): is another lvs-agent running?")]
     Listen {
-        /// Which.
         listen: SocketAddr,
-        /// Why.
         source: std::io::Error,
     },
-    /// Addresses of an earlier run could not be looked for or taken off. A guard that may leave a VIP behind does not start.
-    #[error("cannot take off the vips that an earlier run may have left")]
+    /// Leftover addresses could not be listed or removed. The guard does not start if a VIP might
+    /// remain.
+    #[error("cannot remove VIPs left by a previous run")]
     Sweep(#[source] AddressError),
-    /// The list of those addresses.
-    #[error("cannot read {path}: remove it if it is damaged, after taking its addresses off by hand")]
+    /// The record of installed addresses is unreadable.
+    #[error("cannot read {path}: if it is corrupt, remove the addresses it lists by hand and then delete it")]
     VipFile {
-        /// Where it is.
         path: PathBuf,
-        /// Why.
         source: std::io::Error,
     },
 }
 
-/// Why nothing can be said in this node's name.
+/// An error that keeps the guard from signing datagrams as this node.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CannotSpeak {
-    #[error("the worker gave no key to sign with")]
+    #[error("the worker sent an invalid signing key")]
     Key(#[from] BadKey),
-    #[error("there is no number for this start")]
+    #[error("cannot allocate a session number")]
     Session(#[from] FileError),
 }

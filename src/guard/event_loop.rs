@@ -1,4 +1,5 @@
-//! The guard's loop: deadlines first, then signals, the worker, datagrams; one event a turn.
+//! The guard's event loop. Each turn handles one event, by priority: deadlines, signals, the
+//! worker, datagrams.
 
 mod clocks;
 mod fallback;
@@ -40,7 +41,8 @@ use std::{
 };
 use tokio::signal::unix::Signal;
 
-/// Handing over is a removal and a few datagrams. A kernel that will not remove keeps the guard no longer than this; the address's lifetime does the rest.
+/// Time limit for releasing VIPs at shutdown, which normally takes one removal and a few datagrams.
+/// If the kernel refuses, the addresses expire by their lifetime.
 const RETIRE_LIMIT: Duration = Duration::from_secs(1);
 
 /// The running guard.
@@ -48,39 +50,38 @@ pub(super) struct EventLoop {
     options: GuardOptions,
     started: BootInstant,
     executor: Executor,
-    /// What is on this node's interfaces.
     watch: Watch,
-    /// The last turn was the kernel's, so that datagrams come first in the next one.
+    /// The last turn handled netlink events, so datagrams have priority in the next.
     has_looked: bool,
     vip_file: VipFile,
     timer: BootTimer,
     identity: Option<Identity>,
-    /// What its datagrams are signed with.
+    /// The key that signs this guard's datagrams.
     signs_as: Option<PublicKey>,
     leases: Option<Leases>,
     other_routers: OtherRouters,
-    /// What the leases want done.
+    /// Pending effects of the leases.
     acts: VecDeque<Effect>,
     clocks: Option<Clocks>,
-    /// Which group an administrator moves from here, until another machine announces it.
+    /// The switchover being timed, until another machine announces the VIP.
     switchover: Option<Switchover>,
-    /// Groups without a majority of the voters, as last logged.
+    /// Groups in fallback mode, as last logged.
     fallbacks: BTreeMap<VipName, FallbackStanding>,
     supervisor: Supervisor,
     workers: Workers,
-    /// This worker said hello.
+    /// True once the current worker has sent `Hello`.
     greeted: bool,
-    /// What it was last told of the ownership.
+    /// The ownership last sent to the worker.
     told: Option<(Ownership, Obstacles, Option<String>)>,
-    /// More has happened than datagrams that came and went, so that there may be something to tell.
+    /// Something beyond routine renewals happened, so there may be changes to report.
     stirred: bool,
-    /// The worker waits for [`ToWorker::Released`].
+    /// The worker is waiting for [`ToWorker::Released`].
     leaving: bool,
-    /// An administrator has taken the node out of service: until this guard ends, or the node leaves its cluster.
+    /// An operator withdrew the node. Lasts until the guard exits or the node leaves its cluster.
     withdrawn: bool,
-    /// Why its member cannot start, as it says.
+    /// The worker's reason why the node cannot start as a member.
     not_started: Option<String>,
-    /// The program on disk is of a build that does not understand this guard.
+    /// The binary on disk is incompatible with this guard.
     other_build: bool,
     stopping: Option<Stopping>,
     manager: ServiceManager,
@@ -122,7 +123,7 @@ impl EventLoop {
         })
     }
 
-    /// Runs until a signal has ended it, or a second one has ended it at once.
+    /// Runs until a signal starts a graceful shutdown. A second signal exits immediately.
     pub(super) async fn run(mut self, signals: &mut [Signal; 3]) -> Result<(), GuardError> {
         loop {
             self.run_due().await?;
@@ -142,7 +143,7 @@ impl EventLoop {
             match woken {
                 Woken::Deadline => (),
                 Woken::Terminate if self.stopping.is_some() => {
-                    tracing::warn!("second signal, ending at once");
+                    tracing::warn!("second signal received; exiting immediately");
                     break;
                 }
                 Woken::Terminate => self.begin_stopping(),
@@ -164,8 +165,9 @@ impl EventLoop {
         Ok(())
     }
 
-    /// All arms are cancel-safe. In order of urgency, so that a VIP that is off is released before anything else is looked at, a flood of datagrams delays neither a
-    /// deadline nor the worker, and one of changes in the kernel delays no datagram by more than a turn.
+    /// Waits for the next event. All arms are cancel-safe and ordered by urgency: a removed VIP is
+    /// released first, a datagram flood delays neither deadlines nor the worker, and a netlink
+    /// flood delays a datagram by at most one turn.
     async fn wait(&mut self, [terminate, interrupt, hang_up]: &mut [Signal; 3]) -> Result<Woken, GuardError> {
         let deadline = self.deadline();
         Ok(tokio::select! {
@@ -190,20 +192,23 @@ impl EventLoop {
         [leases, self.executor.announcer.deadline(), watch, self.rare_deadline()].into_iter().flatten().min()
     }
 
-    /// Of what changes what others are told: leases and the watch say so themselves.
+    /// Deadlines that may change the reported state. Leases and the interface watcher set `dirty`
+    /// themselves.
     fn rare_deadline(&self) -> Option<BootInstant> {
         let retired_by = self.stopping.filter(|stopping| !stopping.worker_told).map(|stopping| stopping.retired_by);
         let rare = [self.executor.deadline(), self.supervisor.deadline(), retired_by, self.report.deadline()];
         rare.into_iter().flatten().min()
     }
 
-    /// Leases before anything else: a guard that wakes late removes first.
+    /// Handles due deadlines. Leases come first, so that a guard that wakes late removes its VIPs
+    /// first.
     async fn run_due(&mut self) -> Result<(), GuardError> {
         let now = BootClock.now();
         self.stirred |= self.rare_deadline().is_some_and(|deadline| deadline <= now);
         self.executor.listen_when_due(now).await?;
         if self.leases.as_ref().and_then(Leases::deadline).is_some_and(|deadline| deadline <= now) {
-            // What has come in before counts: a router that was heard in time is not taken for dead.
+            // Read queued advertisements first, so that a Master that advertised in time is not
+            // declared down.
             self.hear_routers();
             self.lease_event(LeaseEvent::Tick);
         }
@@ -232,7 +237,7 @@ impl EventLoop {
     }
 
     fn begin_stopping(&mut self) {
-        tracing::info!("guard stops");
+        tracing::info!("guard shutting down");
         self.manager.stopping();
         self.stopping = Some(Stopping { is_preparing: true, retired_by: BootClock.now() + PREPARE_STOP, worker_told: false });
         let holds = self.leases.as_ref().is_some_and(|leases| leases.ownership().values().any(Holding::is_held));
@@ -246,7 +251,7 @@ impl EventLoop {
         }
     }
 
-    /// Nothing may be left on an interface, however the loop ended.
+    /// Removes all remaining addresses, however the loop ended.
     async fn end(&mut self) {
         let left = self.leases.take().map(|leases| leases.places()).unwrap_or_default();
         self.executor.take_off_in_the_end(&left).await;
@@ -257,7 +262,7 @@ impl EventLoop {
 
     // Leases
 
-    /// Never waits: whatever may take the kernel long comes back as [`Woken::Kernel`].
+    /// Never blocks. Slow kernel work completes later as [`Wakeup::Kernel`].
     fn lease_event(&mut self, event: LeaseEvent) {
         let Some(leases) = &mut self.leases else { return };
         leases.step(event, moment(), &mut self.acts);
@@ -265,7 +270,7 @@ impl EventLoop {
             self.stirred |= !act.is_routine();
             self.switchover.iter_mut().for_each(|switchover| switchover.begins_with(&act, BootClock.now()));
             let Some(result) = self.executor.perform(act) else { continue };
-            // What cannot be done is told.
+            // A failed effect may need reporting.
             self.stirred = true;
             leases.step(result, moment(), &mut self.acts);
         }
@@ -276,7 +281,7 @@ impl EventLoop {
         self.tell_vrrp_ears();
     }
 
-    /// One of the guard's threads has done something.
+    /// Handles a completion from a helper thread.
     fn kernel_did(&mut self, done: Done) -> Result<(), GuardError> {
         let is_listed = matches!(done, Done::Listed(_));
         match &done {
@@ -288,7 +293,7 @@ impl EventLoop {
         if let Some(event) = self.executor.take(done)? {
             self.lease_event(event);
         }
-        // What was not judged while addresses changed is now.
+        // Address checks were deferred while changes were in progress.
         if is_listed || !self.executor.is_busy() {
             self.look();
         }
@@ -311,10 +316,10 @@ impl EventLoop {
                         worker.kill();
                     }
                 }
-                // Outside of a cluster no worker ever has rules.
+                // Outside a cluster the worker never gets a configuration.
                 WorkerOrder::BecomeLastResort | WorkerOrder::BecomeWell if self.leases.is_none() => {}
                 WorkerOrder::BecomeLastResort => {
-                    tracing::warn!("no worker for too long: vips go to directors that have theirs");
+                    tracing::warn!("worker down for too long; handing VIPs to directors with a running worker");
                     self.lease_event(LeaseEvent::Tended(false));
                 }
                 WorkerOrder::BecomeWell => self.lease_event(LeaseEvent::Tended(true)),
@@ -329,7 +334,7 @@ impl EventLoop {
                 self.worker_event(WorkerEvent::Started);
             }
             WorkerDid::Start(Err(error)) => {
-                tracing::error!(%error, program = %self.options.worker.program.display(), "cannot start the worker, trying again");
+                tracing::error!(%error, program = %self.options.worker.program.display(), "cannot start the worker; retrying");
                 self.worker_event(WorkerEvent::StartFailed);
             }
             WorkerDid::Said(frame) => {
@@ -338,16 +343,16 @@ impl EventLoop {
                 self.worker_said(frame).await;
             }
             WorkerDid::Broke(error) => {
-                tracing::error!(error = %with_sources(&error), "worker says what is not understood");
+                tracing::error!(error = %with_sources(&error), "invalid message from the worker");
                 self.worker_event(WorkerEvent::Broke);
             }
             WorkerDid::Exited(status) => {
                 self.other_build = status.as_ref().is_ok_and(|status| status.code() == Some(OtherBuild::EXIT.into()));
                 let status = status.map_or_else(|error| error.to_string(), |status| status.to_string());
                 if self.stopping.is_some() {
-                    tracing::info!(status, "worker ended");
+                    tracing::info!(status, "worker exited");
                 } else {
-                    tracing::warn!(status, "worker ended, starting it again");
+                    tracing::warn!(status, "worker exited; restarting it");
                 }
                 self.worker_event(WorkerEvent::Exited);
             }

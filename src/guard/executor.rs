@@ -1,5 +1,6 @@
-//! Does what the leases want done to interfaces and to the network; what the kernel may keep waiting, by threads of their own, whose answers come back to the
-//! loop. Before that, it waits for this node's address, and takes off what an earlier run has left.
+//! Applies the leases' effects to interfaces and the network. Work that can block in the kernel
+//! runs on helper threads. At startup it waits for the node's address and removes leftovers of a
+//! previous run.
 
 use super::{
     effect::Effect,
@@ -44,59 +45,59 @@ use tokio::{
     time::timeout,
 };
 
-/// How often this node's address is looked for while it is not there.
+/// Poll interval while this node's address is missing.
 const LOOK: Duration = Duration::from_millis(500);
-/// The kernel rounds an address's lifetime up to a second, and takes it off up to a quarter of a second later. Until it has, the fence guards it.
+/// The kernel rounds an address lifetime up to a second and removes the address up to 250 ms later.
+/// The fence must cover that time.
 const REMOVAL_DELAY: Duration = Duration::from_secs(2);
-/// Where the fence stops an address at the end of its lease, the kernel keeps it for so long beyond: while something else has the kernel's `rtnl_lock`, the guard
-/// cannot refresh it (`PATIENCE` in src/guard/group_state.rs).
+/// Extra address lifetime beyond the lease when the fence is available. The guard cannot refresh an
+/// address while another program holds `rtnl_lock`, and this lets it survive such a stall (see
+/// `STALL_MARGIN`).
 const SPARE: Duration = Duration::from_millis(2500);
-/// Where the guard waits for the kernel, it waits no longer.
+/// Timeout for the few kernel requests that the guard waits for.
 const LONGEST_WAIT: Duration = Duration::from_secs(5);
-/// So many addresses are refreshed in a second at most: each is a change that everybody hears of who listens for addresses.
+/// Maximum address refreshes per second. Each one wakes every netlink listener on the machine.
 const MOST_REFRESHES: u32 = 16;
 
-/// What there is to do before anything is sent.
+/// Work to finish before anything is sent.
 struct Beginning {
-    /// What an earlier run may have left.
+    /// Addresses that a previous run may have left.
     noted: Placed,
-    /// When the address is looked for again; `None`: it has not been missed yet.
+    /// Time of the next poll for the node's address. `None` until it is first found missing.
     next: Option<BootInstant>,
 }
 
-/// The guard's sockets, and its threads.
+/// The guard's sockets and helper threads.
 pub(super) struct Executor {
     addresses: Mailbox<KernelQueue<Request>>,
     fence: FenceThread,
-    /// What the threads have done.
+    /// Completions from the helper threads.
     pub(super) done: mpsc::Receiver<Done>,
-    /// Requests that concern addresses and have not been answered.
+    /// Address requests not yet completed.
     under_way: usize,
-    /// The number of the last request for the leases.
+    /// Sequence number of the last request.
     asked: u64,
-    /// Requests up to this one were for leases that are no more.
+    /// Requests up to this number belong to discarded leases.
     void: u64,
-    /// Which request has last had the fence opened for a VIP.
+    /// The request that last opened the fence for each VIP.
     opened: BTreeMap<IpAddr, u64>,
-    /// See [`Executor::has_no_fence`].
+    /// See [`Executor::fence_error`].
     no_fence: Option<String>,
     /// Set while the fence is renewed by transactions.
     pub(super) fence_fallback: Option<GuardProblem>,
-    /// Lease messages come in here too.
     pub(super) socket: LeaseSocket,
-    /// What waits for [`Executor::settle`].
+    /// Messages buffered until [`Executor::flush`].
     outbox: Outbox,
     pub(super) announcer: Announcer,
-    /// Who else has a VIP, or wants it, while no majority of the voters answers.
+    /// Watches for other owners of a VIP in fallback mode and during a switchover.
     pub(super) arp: ArpWatch,
-    /// Other routers, and this node as one of them.
     pub(super) vrrp: VrrpLinks,
-    /// `None` once the guard listens and has swept.
+    /// `None` once the socket is bound and the sweep is done.
     beginning: Option<Beginning>,
 }
 
 impl Executor {
-    /// Starts the threads, which have the calling thread's rights and priority.
+    /// Starts the threads, which inherit the calling thread's capabilities and priority.
     pub(super) fn start(socket: LeaseSocket, noted: Placed) -> Result<Self, GuardError> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(GuardError::Runtime)?;
         let addresses = {
@@ -125,9 +126,11 @@ impl Executor {
         })
     }
 
-    /// Whether the guard listens now. Where this node's address is not there yet, it is looked for again at [`Executor::deadline`].
+    /// Binds the lease socket and sweeps leftovers. Returns false if the node's address is missing;
+    /// retry at [`Executor::deadline`].
     ///
-    /// It listens before it sweeps, so that a second agent on this machine does not take off the first one's VIPs; it sends nothing before it has swept.
+    /// Binding comes first, so that a second agent on this machine fails before it removes the
+    /// first one's VIPs. Nothing is sent before the sweep.
     pub(super) async fn listen(&mut self) -> Result<bool, GuardError> {
         let (listen, Some(beginning)) = (self.socket.listen, &mut self.beginning) else { return Ok(true) };
         match self.socket.bind() {
@@ -143,7 +146,7 @@ impl Executor {
         let has_noted = !noted.is_empty();
         self.wait_for(|answer| Request::Sweep(noted, answer)).await?.map_err(GuardError::Sweep)?;
         if has_noted {
-            // Nothing is held or voted on yet that this could keep waiting.
+            // Blocking is harmless here: there are no leases or votes yet.
             fence::remove_left();
         }
         self.beginning = None;
@@ -151,7 +154,7 @@ impl Executor {
         Ok(true)
     }
 
-    /// At [`Executor::deadline`], the same.
+    /// Retries [`Executor::listen`] if it is due.
     pub(super) async fn listen_when_due(&mut self, now: BootInstant) -> Result<(), GuardError> {
         match self.deadline() {
             Some(deadline) if deadline <= now => self.listen().await.map(drop),
@@ -159,18 +162,21 @@ impl Executor {
         }
     }
 
-    /// When the address is to be looked for.
+    /// Time of the next poll for the node's address.
     pub(super) fn deadline(&self) -> Option<BootInstant> {
         self.beginning.as_ref().and_then(|beginning| beginning.next)
     }
 
-    /// What the guard waits for, for people.
+    /// Describes what startup is waiting for, if anything.
     pub(super) fn waits_for(&self) -> Option<String> {
         self.beginning.as_ref().map(|_| format!("waiting for address {} to appear on this machine", self.socket.listen.ip()))
     }
 
-    /// Does one act, or has it done: what becomes of an address comes back as [`Done::Effect`]. Returns what the leases want to know at once. Messages and changes
-    /// of the fence wait for [`Executor::settle`]; messages no longer than until an announcement, which others must not see before them.
+    /// Applies or queues one effect, and returns any immediate result for the leases. Address
+    /// changes complete later.
+    ///
+    /// Messages and fence changes are buffered until [`Executor::flush`]. An announcement flushes
+    /// the messages first, because peers must not see it before them.
     pub(super) fn perform(&mut self, act: Effect) -> Option<LeaseEvent> {
         match act {
             Effect::Send { to, message } => {
@@ -192,7 +198,7 @@ impl Executor {
             }
             Effect::Remove { ref group, ref places, .. } => {
                 self.asked += 1;
-                // Until they are off, the fence stops them, whatever becomes of other leases.
+                // Fence the addresses until they are removed, even if other leases are renewed.
                 places.iter().for_each(|(_, vip)| self.fence.close(*vip));
                 self.announcer.waiting.forget(places);
                 let group = group.clone();
@@ -223,10 +229,10 @@ impl Executor {
         }
     }
 
-    /// Takes note of what a thread has done; what the leases are told of it.
+    /// Records a thread's completion and returns the event for the leases, if any.
     ///
     /// # Errors
-    /// A thread has ended.
+    /// Fails if a thread has exited.
     pub(super) fn take(&mut self, done: Done) -> Result<Option<LeaseEvent>, GuardError> {
         match done {
             Done::Effect { number, event, gone, .. } => {
@@ -234,7 +240,7 @@ impl Executor {
                 if let LeaseEvent::Installed { left, .. } = &event {
                     left.iter().for_each(|(_, vip)| self.fence.close(*vip));
                 }
-                // Another group of this node may have had the fence opened for one of them since.
+                // Another group may have reopened the fence for an address since.
                 for (_, vip) in gone {
                     if self.opened.get(&vip).is_none_or(|opened| *opened <= number) {
                         self.opened.remove(&vip);
@@ -261,12 +267,12 @@ impl Executor {
         }
     }
 
-    /// Whether addresses are being put on or taken off, or wait for that.
+    /// Returns true while address changes are queued or in progress.
     pub(super) fn is_busy(&self) -> bool {
         self.under_way > 0
     }
 
-    /// Why the kernel does not stop VIPs at the end of their leases, in one line.
+    /// The reason why the kernel fence is unavailable, if it is.
     pub(super) fn has_no_fence(&self) -> Option<String> {
         self.no_fence.clone()
     }
@@ -277,26 +283,26 @@ impl Executor {
         self.fence.settle();
     }
 
-    /// Takes off what is left when nobody will try again, and waits until that is done.
+    /// Removes the remaining addresses in a final attempt and waits for the result.
     pub(super) async fn take_off_in_the_end(&mut self, places: &BTreeSet<Placement>) {
         self.void = self.asked;
         self.under_way -= self.addresses.change(KernelQueue::forget_installations);
         let places = places.clone();
         match self.wait_for(|answer| Request::TakeOff(places, answer)).await {
             Ok(Ok(())) => self.fence.end().await,
-            // The fence stands until its elements have run out.
-            Ok(Err(error)) => tracing::error!(error = %with_sources(&error), "vip is left to the end of its lifetime"),
-            Err(error) => tracing::error!(error = %with_sources(&error), "vip is left to the end of its lifetime"),
+            // Leave the fence in place until its elements expire.
+            Ok(Err(error)) => tracing::error!(error = %with_sources(&error), "cannot remove the VIP; it stays until its lifetime expires"),
+            Err(error) => tracing::error!(error = %with_sources(&error), "cannot remove the VIP; it stays until its lifetime expires"),
         }
     }
 
-    /// Has what somebody else has put there taken off.
+    /// Queues the removal of an address that another program added.
     pub(super) fn take_off_stray(&mut self, stray: Stray) {
         self.under_way += 1;
         self.addresses.change(|queue| queue.remove(None, Request::Stray(stray)));
     }
 
-    /// Has all interfaces and addresses listed.
+    /// Queues a dump of all interfaces and addresses.
     pub(super) fn list(&self) {
         self.addresses.change(|queue| queue.ask(Request::List));
     }
@@ -307,7 +313,8 @@ impl Executor {
         self.addresses.change(|queue| how(queue, request))
     }
 
-    /// Has something done before everything that waits, and waits for it. Only where there are no leases: they would run out.
+    /// Runs a request ahead of the queue and waits for it. Use only when no leases are held,
+    /// because they would expire.
     async fn wait_for(
         &self,
         request: impl FnOnce(oneshot::Sender<Result<(), AddressError>>) -> Request,
@@ -320,14 +327,15 @@ impl Executor {
         }
     }
 
-    /// For how long beyond its lease the kernel is to keep an address, if it is not told more. The more there are, the longer, so that they are refreshed less often.
+    /// Extra address lifetime beyond the lease. Grows with the number of addresses to limit the
+    /// refresh rate.
     fn spare(&self) -> Duration {
         let refreshes = u32::try_from(self.opened.len()).unwrap_or(u32::MAX) / MOST_REFRESHES;
         if self.no_fence.is_some() { Duration::ZERO } else { SPARE.max(Duration::from_secs(1) * refreshes) }
     }
 
-    /// Before an address is put on, so that it is not there and stopped. Returns the change of the fence that the installation has to wait for. Those that are `kept`
-    /// are open already.
+    /// Opens the fence for addresses about to be added. Returns the fence change that the
+    /// installation must wait for, or 0 if all are `kept` and so already open.
     fn open(
         &mut self,
         places: &BTreeSet<Placement>,

@@ -1,4 +1,5 @@
-//! One VIP group on this node: its holder side, what it has put on the interface, when that is announced. Pure.
+//! One VIP group on this node: its holder, fallback or virtual router, its installed addresses and
+//! its announcements.
 
 use super::{
     arp::Burst,
@@ -28,46 +29,49 @@ pub use letting_go::LINGERS;
 use virtual_router::VirtualRouter;
 pub use virtual_router::{HeardAdvertisement, Part, VrrpEvent};
 
-/// A removal that the kernel refused is tried again after so long. Until it succeeds nothing is released; the address's lifetime runs out meanwhile.
+/// Retry interval for a failed removal. Nothing is released until it succeeds; the address lifetime
+/// runs out meanwhile.
 const REMOVAL_RETRY: Duration = Duration::from_millis(50);
-/// The kernel's lifetime of an address outlasts the lease by this much at least. The kernel may take an address off 20 ms before its lifetime ends
-/// (`ADDRCONF_TIMER_FUZZ_MINUS` in include/net/addrconf.h), and counts it in its own clock.
+/// Minimum time by which an address lifetime outlasts the lease. The kernel may remove an address
+/// 20 ms early (`ADDRCONF_TIMER_FUZZ_MINUS` in include/net/addrconf.h), and uses its own clock.
 const LIFETIME_MARGIN: Duration = Duration::from_millis(100);
-/// …and by this much where the driver gives it longer lifetimes than that: something else may have the kernel's `rtnl_lock` when they are due.
+/// The margin used when the driver grants longer lifetimes. It covers another program holding
+/// `rtnl_lock` when a refresh is due.
 const PATIENCE: Duration = Duration::from_millis(1500);
 
-/// See the file's first line.
+/// Translates the decisions of a group's state machines into kernel effects, and tracks their
+/// progress.
 #[derive(Clone, Debug)]
 pub struct GroupState {
     order: GroupOrder,
     holder: Holder,
     fallback: Fallback,
-    /// `None`: it is held by lease.
+    /// `None` for a leased group.
     virtual_router: Option<VirtualRouter>,
-    /// How often the fallback has looked again whether somebody has an address.
+    /// Number of fallback probes so far. Selects the next address to probe.
     probed: usize,
-    /// What the kernel said when it last would not take the addresses.
+    /// The kernel's error from the last failed installation.
     refused: Option<String>,
-    /// The rules name it no more: it has only what is placed.
+    /// The group is no longer configured and keeps only its installed addresses.
     is_leaving: bool,
-    /// Addresses that go to another group of this node: they stay until that one holds them.
+    /// Addresses moving to another group on this node. They stay until that group holds them.
     kept: BTreeSet<IpAddr>,
-    /// What may be on interfaces because of us.
+    /// Addresses that this group may have on interfaces.
     placed: BTreeSet<Placement>,
-    /// When addresses that have left the group are to be taken off.
+    /// Time to remove addresses that have left the group.
     stale_due: Option<BootInstant>,
-    /// The kernel keeps what was placed last long enough for leases that end by then.
+    /// The installed lifetimes cover leases that expire up to this time.
     lasts: Option<BootInstant>,
-    /// An [`Effect::Install`] is with the driver.
+    /// The pending [`Effect::Install`].
     installing: Option<Installing>,
-    /// Something else was wanted of the kernel meanwhile: it is asked for that as soon as it has answered.
+    /// Another installation is needed once the pending request completes.
     again: bool,
-    /// The kernel has kept this group waiting for so long that it was given up, and has yet to say that nothing is there.
+    /// The kernel was too slow, so the group was given up. Cleared when the removal is confirmed.
     given_up: bool,
     held: Option<Held>,
-    /// An [`Effect::Remove`] is with the driver, or is due later.
+    /// The pending or scheduled [`Effect::Remove`].
     removing: Option<Removing>,
-    /// Why it cannot be held here, beside what the holder side knows.
+    /// A reason why this node cannot hold the group, more specific than the holder's own.
     barred: Option<&'static str>,
 }
 
@@ -75,18 +79,18 @@ pub struct GroupState {
 struct Installing {
     epoch: u64,
     by_lease: bool,
-    /// Addresses come to the interface that were not there.
+    /// The installation adds new addresses.
     announce: bool,
-    /// These go from it.
+    /// Addresses that it removes.
     stale: BTreeSet<Placement>,
-    /// The end of the lease with which it began.
+    /// Lease expiry when the installation was requested.
     until: BootInstant,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Held {
     epoch: u64,
-    /// By fallback otherwise.
+    /// False for fallback and VRRP.
     by_lease: bool,
     since_unix_ms: u64,
     burst: Burst,
@@ -98,21 +102,19 @@ struct Removing {
     epoch: Option<u64>,
     retry_at: Option<BootInstant>,
     closing: letting_go::Closing,
-    /// The group is held again and waits for this: the end of that lease, as it was at first.
+    /// Set if the group was won again and waits for this removal: the first expiry of the new
+    /// lease.
     over_by: Option<BootInstant>,
 }
 
-/// What a state asks for.
+/// An action requested by a group.
 #[derive(Debug)]
 pub enum Wish {
-    /// Send a lease message.
     Send(NodeId, LeaseMessage),
-    /// Do something to the kernel or the network.
     Effect(Effect),
 }
 
 impl GroupState {
-    /// A group that this node has just been told of.
     pub fn new(order: GroupOrder, holder: Holder, mut fallback: Fallback) -> Self {
         fallback.candidates_are(order.candidates.clone());
         Self {
@@ -136,33 +138,28 @@ impl GroupState {
         }
     }
 
-    /// Its holder side.
     pub fn holder(&mut self) -> &mut Holder {
         &mut self.holder
     }
 
-    /// The same, to look at.
     pub fn lease(&self) -> &Holder {
         &self.holder
     }
 
-    /// The addresses under its lease.
     pub fn leased(&self) -> &BTreeSet<IpAddr> {
         self.holder.leased()
     }
 
-    /// When the holder side is due.
     pub fn holder_deadline(&self) -> Option<BootInstant> {
         self.holder.deadline()
     }
 
-    /// Where the holder side stands.
     pub fn state(&self) -> HolderState {
         self.holder.state()
     }
 
-    /// The rules say something else of the group. What it no longer has goes from the interface at the next tick, which is due; what is new comes when a
-    /// majority of the voters has granted it.
+    /// Applies a changed configuration. Dropped addresses are removed at the next tick, which
+    /// becomes due. New ones are added once a majority grants them.
     pub fn set_order(&mut self, order: GroupOrder) {
         if self.order.group != order.group {
             self.refused = None;
@@ -174,50 +171,51 @@ impl GroupState {
         self.look_for_stale();
     }
 
-    /// Whether this node has the lease.
+    /// Returns true if this node holds the lease.
     pub fn holds(&self) -> bool {
         matches!(self.holder.state(), HolderState::Holding { .. })
     }
 
-    /// Until when what is on interfaces because of it may be there, unless it is being taken off.
+    /// Time until which the installed addresses may stay. `None` if the group is not held or is
+    /// being removed.
     pub fn ends(&self) -> Option<BootInstant> {
         self.tenure().map(|(until, _)| until).filter(|_| self.removing.is_none())
     }
 
-    /// What may be on interfaces because of it.
+    /// Addresses that this group may have on interfaces.
     pub fn placed(&self) -> &BTreeSet<Placement> {
         &self.placed
     }
 
-    /// What the kernel said when it last would not take the addresses.
+    /// The kernel's error from the last failed installation.
     pub fn refused(&self) -> Option<&str> {
         self.refused.as_deref()
     }
 
-    /// It cannot be held here for this reason, or can again.
+    /// Sets or clears the reason why this node cannot hold the group.
     pub fn set_barred(&mut self, barred: Option<&'static str>) {
         self.barred = barred;
     }
 
-    /// Where its VIPs may be because of us: nowhere while it is at rest.
+    /// Placements that this group may legitimately occupy. Empty while it is idle.
     pub fn claims(&self) -> BTreeSet<Placement> {
         let is_at_rest = self.held.is_none() && self.installing.is_none() && self.removing.is_none() && self.placed.is_empty();
         if is_at_rest { BTreeSet::new() } else { self.places() }
     }
 
-    /// Where its VIPs are, while nothing is being put on or taken off; `None`: it is not held.
+    /// The installed addresses, if the group is held and no change is pending.
     pub fn held_at(&self) -> Option<&BTreeSet<Placement>> {
         self.stays_at().filter(|_| self.installing.is_none() && self.removing.is_none())
     }
 
-    /// Puts on again what is held, as far as somebody else has taken it off, and announces it.
+    /// Reinstalls and announces held addresses that another program removed.
     pub fn put_back(&mut self) -> Option<Effect> {
         let (until, epoch) = self.tenure()?;
         self.held_at()?;
         Some(self.install_and_announce(until, epoch))
     }
 
-    /// What the worker is told.
+    /// The state reported to the worker.
     pub fn holding(&self) -> Holding {
         if let Some((priority, state, master, rivals)) = self.vrrp_standing() {
             return match (self.held, state) {
@@ -233,12 +231,12 @@ impl GroupState {
         }
     }
 
-    /// Everything that is or may come to be on an interface.
+    /// All configured and installed placements.
     pub fn places(&self) -> BTreeSet<Placement> {
         self.of_the_rules().chain(self.placed.iter().cloned()).collect()
     }
 
-    /// When [`GroupState::due`] has something to say.
+    /// The earliest deadline of this group.
     pub fn deadline(&self) -> Option<BootInstant> {
         let retry = self.removing.and_then(|removing| removing.retry_at);
         let announcement = self.held.map(|held| held.burst.deadline());
@@ -249,7 +247,7 @@ impl GroupState {
             .min()
     }
 
-    /// What has come due beside the holder side's own deadline.
+    /// Returns a due removal retry, installation or announcement.
     pub fn due(&mut self, now: BootInstant) -> Option<Effect> {
         if self.removing.and_then(|removing| removing.retry_at).is_some_and(|at| now >= at) {
             return self.take_off();
@@ -261,11 +259,11 @@ impl GroupState {
             }
         }
         let held = self.held.as_mut()?;
-        // Of a group without an address there is nothing to announce.
+        // A group without addresses has nothing to announce.
         held.burst.take_due(now).then(|| self.announce_act()).filter(|_| !self.placed.is_empty())
     }
 
-    /// What the holder side wants, in terms of interfaces and addresses.
+    /// Translates a holder effect into a message or a kernel effect.
     pub fn translate(&mut self, effect: HolderEffect) -> Option<Wish> {
         match effect {
             HolderEffect::Send { to, message } => Some(Wish::Send(to, message)),
@@ -280,7 +278,8 @@ impl GroupState {
             HolderEffect::Install { until, fresh: true, epoch } if self.goes_on_by_lease(epoch) => {
                 Some(Wish::Effect(self.install_and_announce(until, epoch)))
             }
-            // What the addresses outlast is told of all groups at once: `Effect::Extend`.
+            // A renewal within the address lifetimes needs only `Effect::Extend`, which covers all
+            // groups.
             HolderEffect::Install { until, fresh, epoch } => {
                 (fresh || !self.outlasts(until)).then(|| Wish::Effect(self.install_act(until, fresh, epoch)))
             }
@@ -289,14 +288,15 @@ impl GroupState {
         }
     }
 
-    /// The driver did [`Effect::Install`]; the kernel keeps the addresses at least until `lasts`, and would not take off what is `left`.
+    /// Completes [`Effect::Install`]. The kernel keeps the addresses until at least `valid_until`,
+    /// and failed to remove those in `left`.
     pub fn installed(&mut self, now: BootInstant, unix: Duration, lasts: BootInstant, left: BTreeSet<Placement>) {
         let Some(Installing { epoch, by_lease, announce, stale, until }) = self.installing.take() else { return };
         self.refused = None;
         let margin = if lasts > until + PATIENCE { PATIENCE } else { LIFETIME_MARGIN };
         self.lasts = Some(lasts.saturating_sub(margin));
         self.placed.retain(|place| !stale.contains(place) || left.contains(place));
-        // The rules may have changed meanwhile.
+        // The configuration may have changed in the meantime.
         self.stale_due = self.has_stale().then(|| if left.is_empty() { now } else { now + REMOVAL_RETRY });
         let burst = Burst::start(now);
         match &mut self.held {
@@ -309,7 +309,7 @@ impl GroupState {
         }
     }
 
-    /// The driver could not do [`Effect::Install`]. Returns whether that is still of interest.
+    /// Records a failed [`Effect::Install`]. Returns false if it was already cancelled.
     pub fn install_failed(&mut self, why: String) -> bool {
         let is_wanted = self.installing.take().is_some();
         if is_wanted {
@@ -318,7 +318,7 @@ impl GroupState {
         is_wanted
     }
 
-    /// The driver did [`Effect::Remove`].
+    /// Completes [`Effect::Remove`].
     pub fn removed(&mut self) {
         self.placed.clear();
         self.kept.clear();
@@ -327,7 +327,7 @@ impl GroupState {
         self.given_up = false;
     }
 
-    /// The driver could not do [`Effect::Remove`].
+    /// Schedules a retry of a failed [`Effect::Remove`].
     pub fn removal_failed(&mut self, now: BootInstant) {
         if let Some(removing) = &mut self.removing {
             removing.retry_at = Some(now + REMOVAL_RETRY);
@@ -350,11 +350,11 @@ impl GroupState {
         let kept =
             if fresh || self.held.is_none() { BTreeSet::new() } else { self.placed.intersection(&places).cloned().collect() };
         let by_lease = self.holds();
-        // What was being taken off is wanted again.
+        // Cancel any scheduled removal.
         self.removing = None;
         let announce = fresh || !places.is_subset(&self.placed);
         self.installing = Some(Installing { epoch, by_lease, announce, stale: stale.clone(), until });
-        // They may be there from now on, whatever becomes of it.
+        // They may be present from now on, even if the installation fails.
         self.placed.extend(places.iter().cloned());
         let ways = VipWay::of(&self.order.group, |address| places.iter().any(|(_, placed)| *placed == address));
         Effect::Install {
@@ -380,7 +380,7 @@ impl GroupState {
 
     fn remove_act(&self) -> Option<Effect> {
         let Removing { why, epoch, .. } = self.removing?;
-        // Of a group that was held, nothing else can be there, and it has to be quick.
+        // A held group can have only its placed addresses, and the removal must be fast.
         let places = if epoch.is_some() { self.placed.clone() } else { self.places() };
         Some(Effect::Remove { group: self.name(), places, why, epoch })
     }

@@ -1,14 +1,11 @@
-//! Whom the guard speaks for.
+//! The node identity under which the guard runs.
 
 use crate::model::{NodeId, TimingProfile};
 
-/// Who this node is, as its worker said.
+/// This node's identity, from the worker's `Hello`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Identity {
-    /// Its number in the cluster.
     pub id: NodeId,
-    /// The cluster's identity.
     pub cluster_id: String,
-    /// The cluster's profile.
     pub timing: TimingProfile,
 }

@@ -1,14 +1,16 @@
-//! What the kernel is still to be asked to do with addresses, and in which order. Pure: a thread of the guard takes from it, and the simulation does as that does.
+//! The ordered queue of address requests for the kernel, shared by the address thread and the
+//! simulation.
 
 use crate::model::VipName;
 use std::collections::VecDeque;
 
-/// Requests that have not begun. The kernel does one after the other.
+/// Requests that have not started. They run one at a time.
 ///
-/// Removals come before everything else. That is safe: a group's removal takes back its own installation that has not begun, and names no address that
-/// another group is to have (`spare_others` in `src/guard/leases/heirs.rs`).
+/// Removals go first. That is safe because a removal cancels its group's queued installation and
+/// never includes an address that another group keeps (see `Leases`).
 ///
-/// There are no more than one installation and one removal of each group in it, since a group asks for nothing while another request of its own is under way.
+/// A group has at most one installation and one removal queued, since it waits for its pending
+/// request.
 #[derive(Clone, Debug)]
 pub struct KernelQueue<T> {
     removals: VecDeque<T>,
@@ -18,9 +20,9 @@ pub struct KernelQueue<T> {
 
 #[derive(Clone, Debug)]
 struct Waiting<T> {
-    /// The group that it puts addresses on for.
+    /// The group, for an installation.
     group: Option<VipName>,
-    /// The change of the fence that has to be made before.
+    /// The fence change that must be applied first.
     after: u64,
     what: T,
 }
@@ -32,12 +34,13 @@ impl<T> Default for KernelQueue<T> {
 }
 
 impl<T> KernelQueue<T> {
-    /// Addresses are to be put on for `group` once change `after` of the fence is made.
+    /// Queues an installation that waits for fence change `after`.
     pub fn install(&mut self, group: VipName, after: u64, what: T) {
         self.others.push_back(Waiting { group: Some(group), after, what });
     }
 
-    /// Addresses are to be taken off, for `group` if it is one of the leases that lets go. Returns how many installations are not to be done any more.
+    /// Queues a removal and cancels the queued installations of `group`. Returns how many were
+    /// cancelled.
     pub fn remove(&mut self, group: Option<&VipName>, what: T) -> usize {
         let before = self.others.len();
         self.others.retain(|waiting| group.is_none() || waiting.group.as_ref() != group);
@@ -45,25 +48,25 @@ impl<T> KernelQueue<T> {
         before - self.others.len()
     }
 
-    /// Nothing that has not begun is to be put on any more. Returns how many installations that are.
+    /// Cancels all queued installations and returns their number.
     pub fn forget_installations(&mut self) -> usize {
         let before = self.others.len();
         self.others.retain(|waiting| waiting.group.is_none());
         before - self.others.len()
     }
 
-    /// Something else, which concerns no group.
+    /// Queues a request that belongs to no group.
     pub fn ask(&mut self, what: T) {
         self.others.push_back(Waiting { group: None, after: 0, what });
     }
 
-    /// The fence has been changed up to this change. Returns whether something has waited for that.
+    /// Records that the fence is applied up to `change`. Returns true if that unblocks a request.
     pub fn fence_is(&mut self, change: u64) -> bool {
         let before = std::mem::replace(&mut self.fence, change);
         self.others.iter().any(|waiting| waiting.after > before && waiting.after <= change)
     }
 
-    /// What the kernel is to do next; `None`: nothing, or nothing yet.
+    /// The next request that can run.
     pub fn take(&mut self) -> Option<T> {
         self.removals.pop_front().or_else(|| {
             let next = self.others.iter().position(|waiting| waiting.after <= self.fence)?;
@@ -85,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn removals_come_first_and_take_back_what_their_group_has_not_begun() {
+    fn removals_go_first_and_cancel_installations() {
         let mut queue = KernelQueue::default();
         queue.install(group("web"), 0, "web on");
         queue.ask("list");
@@ -97,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_is_put_on_only_after_its_fence_is_open() {
+    fn installation_waits_for_its_fence_change() {
         let mut queue = KernelQueue::default();
         queue.install(group("web"), 2, "web on");
         queue.install(group("mail"), 1, "mail on");

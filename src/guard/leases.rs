@@ -1,4 +1,5 @@
-//! This node's part in all leases: one voter, a holder for each group it may hold, and who reaches whom. Pure: it says what is to be done.
+//! All lease state of this node: one voter, a holder per eligible group, and the routing of
+//! messages between them. Pure: it returns effects.
 
 use super::{
     clock_rates::OwnClock,
@@ -41,106 +42,100 @@ pub use fallback::ArpInterest;
 pub use vrrp::{VrrpInterest, VrrpSources};
 use work::{Work, routed};
 
-/// A point in time: one clock to decide by, the other for labels and for round numbers that no earlier start has used.
+/// The current time on both clocks.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Moment {
-    /// Boot-time clock.
+    /// Boot-time clock, for all lease decisions.
     pub now: BootInstant,
-    /// Unix time.
+    /// Unix time, for reports, VRRP signatures and initial round numbers.
     pub unix: Duration,
 }
 
-/// What happened.
+/// An input of [`Leases`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum LeaseEvent {
-    /// The worker told the effective membership.
+    /// The effective Raft membership, from the worker.
     Membership(LeaseMembership),
-    /// The worker told where each member's guard listens.
+    /// The lease address of every member, from the worker.
     Members(BTreeMap<NodeId, SocketAddr>),
-    /// The worker told all VIP groups.
+    /// All VIP groups, from the worker.
     Groups(Vec<GroupOrder>),
-    /// The worker told whether rules are in the kernel.
+    /// True if the kernel has the cluster configuration, from the worker.
     Ready(bool),
-    /// The worker told how fit this node is for each group; for those that are not named it is well.
+    /// This node's fitness per group, from the worker. Groups that are not listed are fully fit.
     Fitness(BTreeMap<VipName, Fitness>),
-    /// Whether there is a worker, or was one lately. Without one this node is the last resort.
+    /// True if a worker is running or was recently. Without one, this node is the last resort.
     Tended(bool),
-    /// Groups that this node may hold and whose interface cannot carry them, and why. All others can be carried.
+    /// The eligible groups whose interface is unusable, with the reasons.
     Links(Obstacles),
-    /// What other clocks say of this node's.
+    /// The state of the local clock.
     Clock(OwnClock),
-    /// The addresses of a group are gone, or neighbours may have forgotten them.
+    /// A group's addresses are missing, or neighbours may have forgotten them.
     Disturbed(VipName),
-    /// A guard said something.
+    /// A datagram from another guard.
     Heard {
-        /// Who.
         from: NodeId,
-        /// Where an answer reaches it.
+        /// The address for responses.
         source: SocketAddr,
-        /// What, in one datagram.
         messages: Vec<LeaseMessage>,
     },
-    /// [`Effect::Probe`] could not be done: whether another machine has an address of this group cannot be seen.
+    /// [`Effect::Probe`] failed, so other owners of the group cannot be detected.
     CannotLook(VipName),
-    /// Another machine has said something of an address that [`Leases::arp_interest`] names.
+    /// Another host's frame for an address in [`Leases::arp_interest`].
     Seen(VipName, ArpSeen),
-    /// From which addresses this node speaks VRRP.
+    /// The source address for each VRRP group.
     VrrpSources(VrrpSources),
-    /// Where advertisements are heard by now, of what [`Leases::vrrp_interest`] names.
+    /// The part of [`Leases::vrrp_interest`] on which advertisements can now be received.
     VrrpEars(VrrpInterest),
-    /// Another router has advertised, on an interface that [`Leases::vrrp_interest`] names.
+    /// An advertisement from another router.
     Advertised(HeardAdvertisement),
-    /// [`Effect::Advertise`] could not be done.
+    /// [`Effect::Advertise`] failed.
     Unsent {
-        /// For this group.
         group: VipName,
-        /// Nobody there was sent anything.
+        /// The failed destinations.
         to: Vec<IpAddr>,
-        /// What the kernel said.
+        /// The kernel's error.
         why: String,
     },
-    /// [`Effect::Install`] is done.
+    /// [`Effect::Install`] completed.
     Installed {
-        /// Of this group.
         group: VipName,
         /// The kernel keeps the addresses at least until then.
         lasts: BootInstant,
-        /// What was stale and would not go.
+        /// Stale addresses that could not be removed.
         left: BTreeSet<Placement>,
     },
-    /// [`Effect::Install`] was not done before its lease was over.
+    /// The lease expired before [`Effect::Install`] ran.
     InstallLapsed(VipName),
     /// [`Effect::Install`] failed.
     InstallFailed {
-        /// Of this group.
         group: VipName,
-        /// What the kernel said.
+        /// The kernel's error.
         why: String,
     },
-    /// [`Effect::Remove`] is done.
+    /// [`Effect::Remove`] completed.
     Removed(VipName),
     /// [`Effect::Remove`] failed.
     RemovalFailed(VipName),
-    /// [`Effect::Close`] is done.
+    /// [`Effect::Close`] completed.
     Closed(VipName),
-    /// The kernel has no fence, or has it no more: nothing is closed.
+    /// The kernel fence is unavailable, so nothing is closed.
     Unfenced,
-    /// An administrator wants a group on another director.
+    /// An operator requested a switchover.
     SwitchOver {
-        /// Which group.
         group: VipName,
-        /// Where to.
         to: NodeId,
     },
-    /// Give up every group and take none until [`LeaseEvent::Return`]: shutdown, or the node leaves or is withdrawn. The voter side goes on.
+    /// Release every group until [`LeaseEvent::Resume`]: on shutdown, leave or withdrawal. The
+    /// voter keeps running.
     RetireAll,
-    /// A worker said hello again after [`LeaseEvent::RetireAll`].
+    /// A worker sent `Hello` after [`LeaseEvent::RetireAll`].
     Return,
-    /// A deadline has come.
+    /// A deadline passed.
     Tick,
 }
 
-/// See the file's first line.
+/// The lease, fallback and VRRP state machines of one guard.
 #[derive(Clone, Debug)]
 pub struct Leases {
     me: NodeId,
@@ -148,7 +143,7 @@ pub struct Leases {
     toggles: RuleToggles,
     voter: Voter,
     groups_here: BTreeMap<VipName, GroupState>,
-    /// Every group of the rules.
+    /// All configured groups.
     orders: BTreeMap<VipName, GroupOrder>,
     membership: Option<LeaseMembership>,
     ready: bool,
@@ -158,48 +153,50 @@ pub struct Leases {
     barred: Obstacles,
     clock: OwnClock,
     retiring: bool,
-    /// Groups may have to come or go.
+    /// Group states may need to be created or retired.
     unsettled: bool,
-    /// Addresses move from one group of this node to another: until then the former one keeps them.
+    /// End of the period in which a group keeps addresses for another group on this node.
     moving_until: Option<BootInstant>,
-    /// Groups of other nodes whose addresses were on this one's interfaces until now, for another group.
+    /// Groups whose addresses this node just removed on behalf of another group. Their candidates
+    /// get a `HandOver`.
     passed_on: BTreeSet<VipName>,
-    /// See [`Leases::deadline`]: it is asked for more often than it changes.
+    /// Cached result of [`Leases::deadline`].
     deadline: Option<BootInstant>,
-    /// The first end of all tenures, as the driver was last told.
+    /// The earliest expiry of all holds, as last sent to the driver.
     first_end: Option<BootInstant>,
-    /// A majority of the voters does not answer for some group.
+    /// True if any group is in fallback mode.
     elects: bool,
-    /// A group may have another deadline or tenure than before.
+    /// A group's deadline or expiry may have changed.
     touched: bool,
     bundle: bundle::Bundle,
-    /// The number of the next holder's life.
+    /// Incarnation of the next holder.
     next_life: Life,
     addresses: Addresses,
     removals: reserve::Removals,
     vrrp_sources: VrrpSources,
     vrrp_ears: VrrpInterest,
-    /// The last step, which is over.
+    /// Buffers of the previous step, for reuse.
     spare: Step,
 }
 
-/// What is left to do of one step. It is kept for the next one, so that renewals allocate nothing.
+/// The working state of one step. It is reused so that renewals do not allocate.
 #[derive(Clone, Default, Debug)]
 struct Step {
     at: Moment,
     queue: VecDeque<Work>,
     acts: VecDeque<Effect>,
-    /// Of several holders, one after the other.
+    /// Scratch buffer for holder effects.
     wishes: Vec<HolderEffect>,
 }
 
 impl Leases {
-    /// `started`: since when promises may have been forgotten. `life`: a number by chance, which the holders' lives are counted from.
+    /// Promises made before `started` may have been forgotten. `incarnation` is a random base for
+    /// the holders' incarnations.
     pub fn new(me: NodeId, timing: TimingProfile, started: BootInstant, life: Life) -> Self {
         Self::with_toggles(me, timing, started, life, RuleToggles::ON)
     }
 
-    /// For the simulation: leases that may lack a rule.
+    /// Creates leases with some safety rules disabled, for the simulation.
     #[doc(hidden)]
     pub fn with_toggles(me: NodeId, timing: TimingProfile, started: BootInstant, life: Life, toggles: RuleToggles) -> Self {
         Self {
@@ -233,7 +230,7 @@ impl Leases {
         }
     }
 
-    /// Takes one event; what is to be done comes behind the acts that there are, in order.
+    /// Handles one event and appends its effects, in order.
     pub fn step(&mut self, event: LeaseEvent, at: Moment, acts: &mut VecDeque<Effect>) {
         let mut step = std::mem::take(&mut self.spare);
         step.at = at;
@@ -272,7 +269,7 @@ impl Leases {
             LeaseEvent::Links(barred) => self.links_are(barred, step),
             LeaseEvent::Clock(clock) => self.clock_is(clock, step),
             LeaseEvent::Disturbed(group) => {
-                // A lease that is over comes first.
+                // Check for lease expiry first.
                 step.queue.push_back(Work::Holder(group.clone(), HolderEvent::Tick));
                 self.work_off(step);
                 let from = step.acts.len();
@@ -317,7 +314,7 @@ impl Leases {
 
     fn heard_from(&mut self, from: NodeId, source: SocketAddr, message: LeaseMessage, step: &mut Step) {
         if from == self.me {
-            // Another node speaks in our name, or a datagram came back. Nothing of ours comes over the network.
+            // A spoofed or looped datagram: local messages never cross the network.
             return;
         }
         self.addresses.heard(from, source, &message);
@@ -364,7 +361,7 @@ impl Leases {
         }
         self.compare_part(group, &part);
         self.see_to_acts(from, step);
-        // Whatever its holder side does may concern the group's fallback, or its virtual router.
+        // Any holder step can affect the group's fallback or virtual router.
         self.step_fallback(group, FallbackEvent::Look, step);
         self.step_router(group, VrrpEvent::Look, step);
     }
@@ -378,7 +375,7 @@ impl Step {
         }
     }
 
-    /// To this node itself at once; to others by datagram, if it is known where they are.
+    /// Delivers a message locally, or emits a datagram if the peer's address is known.
     fn post(&mut self, me: NodeId, addresses: &Addresses, to: NodeId, message: LeaseMessage) {
         if to == me {
             self.queue.push_back(routed(me, message));

@@ -1,4 +1,4 @@
-//! Which interfaces can carry a VIP, and since when. Pure.
+//! Tracks which interfaces can carry a VIP.
 
 use crate::{clock::BootInstant, kernel::io::changes::LinkState};
 use std::{
@@ -6,17 +6,16 @@ use std::{
     time::Duration,
 };
 
-/// A link that comes back is used again when it has been up for so long: one that comes and goes moves no VIP each time.
+/// A recovered link is used only after it has been up this long, so that a flapping link does not
+/// keep moving VIPs.
 pub const STEADY: Duration = Duration::from_secs(1);
 
-/// Why an interface cannot carry a VIP.
+/// The reason why an interface cannot carry a VIP.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Unusable {
-    /// There is none of that name.
     Absent,
-    /// It is there, and is not up.
     Down(LinkState),
-    /// It is up, since too short a time.
+    /// Up for less than [`LINK_UP_DELAY`].
     Settling,
 }
 
@@ -25,17 +24,17 @@ struct Link {
     name: String,
     other_names: BTreeSet<String>,
     state: LinkState,
-    /// Since when it is up; `None`: for longer than it is watched.
+    /// Time at which it came up. `None` if that was before monitoring began.
     up_since: Option<BootInstant>,
 }
 
-/// The interfaces of this machine.
+/// This machine's interfaces, by index.
 #[derive(Clone, Default, Debug)]
 pub struct Links(BTreeMap<u32, Link>);
 
 impl Links {
-    /// An interface is there, or is another than before. `watched`: a new one came just now; otherwise it was there before anybody looked.
-    /// Returns whether it has been down in between, or only now came up.
+    /// Adds or updates an interface. `watched` is false for the initial dump, where an unknown link
+    /// is not new. Returns true if the link just came up.
     pub fn set(
         &mut self,
         index: u32,
@@ -53,31 +52,27 @@ impl Links {
         rises
     }
 
-    /// An interface is gone.
     pub fn remove(&mut self, index: u32) {
         self.0.remove(&index);
     }
 
-    /// Keeps those of a new list.
+    /// Keeps only the interfaces of a new dump.
     pub fn retain(&mut self, listed: &BTreeSet<u32>) {
         self.0.retain(|index, _| listed.contains(index));
     }
 
-    /// The name of an interface.
     pub fn name(&self, index: u32) -> Option<&str> {
         self.0.get(&index).map(|link| link.name.as_str())
     }
 
-    /// The interface of a name.
+    /// Finds an interface by name or alternative name.
     pub fn index(&self, name: &str) -> Option<u32> {
         let called = |link: &Link| link.name == name || link.other_names.contains(name);
         self.0.iter().find(|(_, link)| called(link)).map(|(index, _)| *index)
     }
 
-    /// Whether an interface can carry a VIP; if it `was` able to, it need not be up for long, since it then has been down too shortly to be seen.
-    ///
-    /// # Errors
-    /// Why it cannot.
+    /// Checks whether an interface can carry a VIP. If it `was_usable`, the up delay is skipped,
+    /// because the outage was too short to be noticed.
     pub fn usable(&self, name: &str, was: bool, now: BootInstant) -> Result<(), Unusable> {
         let link = self.index(name).and_then(|index| self.0.get(&index)).ok_or(Unusable::Absent)?;
         match (link.state, link.up_since) {
@@ -87,7 +82,7 @@ impl Links {
         }
     }
 
-    /// When an interface that is up is steady.
+    /// Time at which an interface that came up becomes usable.
     pub fn steady_at(&self, name: &str) -> Option<BootInstant> {
         let link = self.index(name).and_then(|index| self.0.get(&index))?;
         link.up_since.filter(|_| link.state == LinkState::Up).map(|since| since + STEADY)
@@ -107,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_that_was_up_from_the_beginning_is_usable_at_once_and_one_that_comes_back_only_when_steady() {
+    fn initial_link_is_usable_and_recovered_link_waits() {
         let mut links = Links::default();
         assert!(!links.set(2, named("eth1"), LinkState::Up, false, at(0)));
         assert_eq!(links.usable("eth1", false, at(0)), Ok(()));
@@ -116,11 +111,11 @@ mod tests {
         assert!(links.set(2, named("eth1"), LinkState::Up, true, at(20)));
         assert_eq!(links.usable("eth1", false, at(1019)), Err(Unusable::Settling));
         assert_eq!((links.usable("eth1", false, at(1020)), links.steady_at("eth1")), (Ok(()), Some(at(1020))));
-        assert_eq!(links.usable("eth1", true, at(20)), Ok(()), "whoever has not seen it down does not care");
+        assert_eq!(links.usable("eth1", true, at(20)), Ok(()), "an unnoticed outage needs no delay");
     }
 
     #[test]
-    fn a_link_that_appears_while_watched_has_just_come_up_and_is_found_by_each_of_its_names() {
+    fn new_link_waits_and_is_found_by_any_name() {
         let mut links = Links::default();
         assert_eq!(links.usable("eth1", false, at(0)), Err(Unusable::Absent));
         assert!(links.set(2, named("eth1"), LinkState::Up, true, at(0)));

@@ -1,8 +1,9 @@
-//! The guard process: holds VIPs, votes on leases, announces, and looks after the worker.
+//! The guard process: holds VIPs, votes on leases, announces addresses and supervises the worker.
 //!
-//! What it decides is in `supervisor` (the worker's life), `leases` and `group_state` (this node's part in the leases), `arp` and `announcements` (what is announced, and when); `report` what the service
-//! manager hears; `sightings` what this node sees on its interfaces (`links`, `strays`), `other_routers` which VRRP ids it hears there; `clock_rates` whether its clock can be
-//! trusted; `switchover` how long one took; `event_loop` drives them and `executor` does what they want, by threads where the kernel may keep it waiting (`kernel_queue`).
+//! Decisions are pure: `Leases` and `GroupState` for leases, `Supervisor` for the worker,
+//! `InterfaceMonitor` for interfaces, and `ClockRates` for clocks. `EventLoop` drives them.
+//! `Executor` applies their effects, on helper threads where the kernel may block. See
+//! docs/internals/guard.md.
 
 pub mod announcements;
 pub mod arp;
@@ -56,32 +57,36 @@ pub use problem::GuardProblem;
 use std::sync::Arc;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Runs the guard until SIGTERM or SIGINT; SIGHUP is for its worker. Call it from the main thread, before there is any other: threads to come get no more rights than this one leaves.
+/// Runs the guard until SIGTERM or SIGINT. SIGHUP is forwarded to the worker. Call this from the
+/// main thread before any other exists, so that all threads inherit the reduced capabilities.
 pub fn run(mut options: GuardOptions) -> Result<(), GuardError> {
     let _lock = DataDirLock::take(&options.data_dir)?;
-    // While there are rights to give it, and before this process is one that its children are not to be.
+    // Start the runner while its privileges can still be granted, and before this process becomes
+    // real-time.
     if let Some(command) = &options.runner {
         options.worker.runner = Some(Arc::new(runner::start(command)?));
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(GuardError::Runtime)?;
     runtime.block_on(async {
-        // Here for all roles: a node may get another one while it runs. Before this process is a real-time one, which what it starts is not to be.
+        // Load modules for all roles, since roles can change at runtime. Do it before becoming
+        // real-time, which child processes must not inherit.
         load_modules().await;
         let needed = privilege::keep_on_time();
-        // There are no other threads yet.
+        // No other threads exist yet.
         give_up(&AGENT, needed)?;
         guard(options).await
     })
 }
 
-/// The loop looks for this node's address where it is not there yet: the worker serves the API meanwhile.
+/// If this node's address is missing, the loop keeps polling for it while the worker serves the
+/// API.
 async fn guard(options: GuardOptions) -> Result<(), GuardError> {
     let mut signals = signals().map_err(GuardError::Runtime)?;
     let socket = LeaseSocket::new(options.listen);
     let noted = vip_file::read(&options.data_dir)
         .map_err(|source| GuardError::VipFile { path: VipFile::path(&options.data_dir), source })?;
     let mut executor = Executor::start(socket, noted.clone())?;
-    // The disk's thread and the worker are not real-time ones.
+    // The file writer thread and the worker must not be real-time.
     privilege::keep_priority();
     let vip_file = VipFile::open(&options.data_dir, noted).map_err(GuardError::Runtime)?;
     executor.listen().await?;

@@ -1,24 +1,22 @@
-//! Which ids other VRRP routers have on this node's interfaces, besides those of its groups. Pure.
+//! Tracks VRRP routers on this node's interfaces whose VRID belongs to no VIP group.
 
 use super::group_state::HeardAdvertisement;
 use super::problem::GuardProblem;
 use crate::{clock::BootInstant, vrrp::RESIGNS};
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
-/// So many are remembered.
 const MOST_ROUTERS: usize = 16;
-/// …for so long after they were last heard.
+/// A router is forgotten this long after its last advertisement.
 const REMEMBERED: Duration = Duration::from_secs(60);
 
-/// See the file's first line.
 #[derive(Clone, Debug, Default)]
 pub struct OtherRouters {
-    /// By interface, id and address: when it was last heard.
+    /// Time of the last advertisement, by interface, VRID and address.
     heard: BTreeMap<(String, u8, IpAddr), BootInstant>,
 }
 
 impl OtherRouters {
-    /// Takes note of an advertisement for a virtual router that is no group's. Returns whether that is news.
+    /// Records an advertisement. Returns true if the set of routers changed.
     pub fn hear(&mut self, heard: HeardAdvertisement, now: BootInstant) -> bool {
         let HeardAdvertisement { interface, source, vrid, said, .. } = heard;
         let router = (interface, vrid, source);
@@ -26,11 +24,11 @@ impl OtherRouters {
             return self.heard.remove(&router).is_some();
         }
         let has_room = self.heard.len() < MOST_ROUTERS || self.heard.contains_key(&router);
-        // 0 is no id.
+        // 0 is not a valid VRID.
         vrid > 0 && has_room && self.heard.insert(router, now).is_none()
     }
 
-    /// Those that are there still, one line each.
+    /// Expires old entries and returns a note for each remaining router.
     pub fn notes(&mut self, now: BootInstant) -> Vec<GuardProblem> {
         self.heard.retain(|_, heard| now < *heard + REMEMBERED);
         let line = |(interface, vrid, source): &(String, u8, IpAddr)| GuardProblem::VrrpOtherId {
@@ -61,13 +59,13 @@ mod tests {
     }
 
     #[test]
-    fn an_id_is_told_until_its_router_gives_up_or_has_been_silent_for_a_minute() {
+    fn router_is_listed_until_resignation_or_timeout() {
         let mut others = OtherRouters::default();
         assert!(others.hear(from(10, 53, 50), at(0)));
-        assert!(!others.hear(from(10, 53, 50), at(1)), "it is known");
+        assert!(!others.hear(from(10, 53, 50), at(1)), "already known");
         let unread = HeardAdvertisement { said: Err(WireError::Checksum), ..from(9, 7, 50) };
         assert!(others.hear(unread, at(1)));
-        let (seven, fifty_three) = ("eth0 also has VRRP id 7, of 10.0.0.9", "eth0 also has VRRP id 53, of 10.0.0.10");
+        let (seven, fifty_three) = ("eth0 also has VRRP id 7, used by 10.0.0.9", "eth0 also has VRRP id 53, used by 10.0.0.10");
         assert_eq!(others.notes(at(60)).iter().map(ToString::to_string).collect::<Vec<_>>(), [seven, fifty_three]);
         assert!(others.hear(from(9, 7, RESIGNS), at(60)));
         assert_eq!(others.notes(at(60)).iter().map(ToString::to_string).collect::<Vec<_>>(), [fifty_three]);
@@ -75,11 +73,11 @@ mod tests {
     }
 
     #[test]
-    fn whoever_sends_many_ids_takes_no_more_room_than_there_is() {
+    fn tracked_routers_are_bounded() {
         let mut others = OtherRouters::default();
         let news = (0..=255).filter(|vrid| others.hear(HeardAdvertisement { vrid: *vrid, ..from(10, 53, 50) }, at(0)));
         assert_eq!(news.count(), MOST_ROUTERS);
         assert_eq!(others.notes(at(0)).len(), MOST_ROUTERS);
-        assert!(!others.notes(at(0))[0].to_string().contains("id 0,"), "0 is no id");
+        assert!(!others.notes(at(0))[0].to_string().contains("id 0,"), "0 is not a valid VRID");
     }
 }

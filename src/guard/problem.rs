@@ -1,4 +1,4 @@
-//! The problems that the guard finds with this node's interfaces, clock, fence and VRRP.
+//! Problems that the guard finds with interfaces, clocks, the fence and VRRP.
 
 use crate::model::{NodeId, Problem, Severity, Subject, VipName};
 use serde::{Deserialize, Serialize};
@@ -8,31 +8,31 @@ use std::net::IpAddr;
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages describe the variants")]
 pub enum GuardProblem {
-    #[error("interface {interface} of this node {state}")]
+    #[error("interface {interface} {state}")]
     InterfaceDown { group: VipName, interface: String, state: String },
     #[error(
-        "somebody else has put {address} of VIP group {group} on {interface} of this node, which does not hold it: taken off"
+        "removed {address} of VIP group {group} from {interface}: another program added it, but this node is not the active director"
     )]
     StrayRemoved { group: VipName, address: IpAddr, interface: String },
     #[error(
-        "something else on this machine puts {address} of VIP group {group} on {interface} again and again, though this node does not hold it (taken off {attempts} times, from now on at times only)"
+        "another program keeps adding {address} of VIP group {group} to {interface}, but this node is not the active director (removed {attempts} times, now backing off)"
     )]
     StrayReturns { group: VipName, address: IpAddr, interface: String, attempts: u32 },
     #[error(
-        "somebody else has put {address} of VIP group {group} on {interface} of this node, which does not hold it, and it cannot be taken off: {error}"
+        "cannot remove {address} of VIP group {group}, which another program added to {interface} although this node is not the active director: {error}"
     )]
     StrayStuck { group: VipName, address: IpAddr, interface: String, error: String },
-    #[error("clock of this node {deviation}: this node leaves VIPs to other directors")]
+    #[error("this node's clock {deviation}, so it leaves VIPs to other directors")]
     OwnClock { deviation: String },
     #[error("clock of node {node} {deviation}")]
     PeerClock { node: NodeId, deviation: String },
     #[error(
-        "this node cannot send VRRP advertisements for VIP group {group} on {interface} ({error}), so that other routers take it for dead"
+        "cannot send VRRP advertisements for VIP group {group} on {interface} ({error}), so other routers consider this node down"
     )]
     VrrpUnsent { group: VipName, interface: String, error: String },
-    #[error("the VRRP router {router} on {interface} has the id {vrid} of VIP group {group}, and {mismatch}")]
+    #[error("VRRP router {router} on {interface} uses id {vrid} of VIP group {group} and {mismatch}")]
     VrrpMismatch { group: VipName, interface: String, vrid: u8, router: IpAddr, mismatch: String, remedy: String },
-    #[error("{interface} also has VRRP id {vrid}, of {router}")]
+    #[error("{interface} also has VRRP id {vrid}, used by {router}")]
     VrrpOtherId { interface: String, vrid: u8, router: IpAddr },
     #[error("the fence is renewed by nftables transactions, so nft and iptables cannot list a large ruleset: {error}")]
     FenceFallback { error: String },
@@ -76,16 +76,16 @@ impl Problem for GuardProblem {
 
     fn fix(&self) -> String {
         match self {
-            Self::InterfaceDown { group, .. } => format!("VIP group {group} is left to other directors until it is up"),
+            Self::InterfaceDown { group, .. } => format!("bring it up; until then VIP group {group} is left to other directors"),
             Self::StrayRemoved { interface, .. } => {
-                format!("look for keepalived, or for the address in the configuration of {interface}")
+                format!("check for keepalived, or for the address in the network configuration of {interface}")
             }
-            Self::StrayReturns { .. } => "stop what does it, for example keepalived".to_owned(),
+            Self::StrayReturns { .. } => "stop that program, for example keepalived".to_owned(),
             Self::StrayStuck { address, interface, .. } => format!("run `ip address del {address} dev {interface}`"),
             Self::OwnClock { .. } | Self::PeerClock { .. } => "compare the nodes' clock sources".to_owned(),
-            Self::VrrpUnsent { .. } => "let IP protocol 112 out through its firewall".to_owned(),
+            Self::VrrpUnsent { .. } => "allow outgoing IP protocol 112 in the firewall".to_owned(),
             Self::VrrpMismatch { remedy, .. } => remedy.clone(),
-            Self::VrrpOtherId { vrid, .. } => format!("do not give a VIP group the id {vrid}, unless it is to join that router"),
+            Self::VrrpOtherId { vrid, .. } => format!("do not use id {vrid} for a VIP group unless it should share the VIP with that router"),
             Self::FenceFallback { .. } => "bring lo up, and remove any tc filter that drops or delays its packets".to_owned(),
         }
     }

@@ -1,4 +1,4 @@
-//! What guard and worker say to each other over their socketpair: one length-prefixed bincode frame a message.
+//! Messages between guard and worker: one length-prefixed bincode frame each, over a socket pair.
 
 use super::problem::GuardProblem;
 use crate::{
@@ -15,28 +15,30 @@ use std::{
 };
 use zeroize::Zeroizing;
 
-/// The version of all that guard, worker and script runner of one node say to each other: raised with every change of it. After an upgrade of the
-/// package the guard that runs starts the program that is on disk by then.
+/// Version of all messages between guard, worker and script runner. Increment it with every change:
+/// after a package upgrade, the running guard starts the new binary.
 pub const GUARD_CHANNEL: u32 = 13;
-/// The exit status of a worker whose guard is of another build (`EX_PROTOCOL`, sysexits.h): all that such two can be sure to understand.
+/// Exit status of a worker whose guard has a different channel version (`EX_PROTOCOL` in
+/// sysexits.h). It is the only signal that any two builds share.
 pub const OTHER_BUILD: u8 = 76;
 
-/// A VIP group as the guard needs it.
+/// A VIP group's configuration for the guard.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct GroupOrder {
-    /// Addresses and interface.
     pub group: VipGroup,
-    /// Who may hold it, best first. A voter grants to nobody else; this node asks only if it is in it.
+    /// Eligible directors, best first. The voter grants only to them, and this node requests only
+    /// if listed.
     pub candidates: Vec<NodeId>,
-    /// What becomes of packets for it where this node's lease is over and its guard has not removed it.
+    /// Treatment of packets if the lease expires before the guard removes the VIP.
     pub packets: Packets,
-    /// Whether this node, a real server of the group, has the VIPs without answering for them.
+    /// True if this node is a real server of the group, and so has the VIPs without answering ARP
+    /// for them.
     pub is_silent: bool,
-    /// This node's, where the group is held by VRRP.
+    /// This node's priority, for a VRRP group.
     pub priority: VrrpPriority,
 }
 
-/// A private key in PKCS#8: wiped when dropped, never shown.
+/// A PKCS#8 private key, zeroed on drop and redacted in `Debug`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Pkcs8(pub Zeroizing<Vec<u8>>);
@@ -47,104 +49,105 @@ impl fmt::Debug for Pkcs8 {
     }
 }
 
-/// A change of addresses by another program that the guard has put back.
+/// An address change by another program that the guard has reverted.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AddressDrift {
-    /// What was done about it.
+    /// The corrective action.
     pub step: String,
-    /// What was there instead.
+    /// The state that was found.
     pub found: String,
 }
 
 /// From worker to guard.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum ToGuard {
-    /// Who this node is and what the cluster's rhythm is. First message of a worker that is in a cluster.
+    /// The node's identity and timing profile. The first message of a worker in a cluster.
     Hello {
-        /// This node.
         id: NodeId,
-        /// The cluster's identity, part of every datagram's header.
+        /// Part of every datagram's header.
         cluster_id: String,
-        /// The cluster's profile.
         timing: TimingProfile,
-        /// What this node's datagrams are signed with (PKCS#8).
+        /// Signs this node's datagrams.
         node_key: Pkcs8,
     },
-    /// Who may speak, and what datagrams are sealed with. Sent after `Hello` and at each change.
+    /// The keys for lease datagrams. Sent after `Hello` and on every change.
     PeerKeys {
         /// Gossip keys.
         keyring: KeyRing,
         /// Every member's guard address and key.
         members: BTreeMap<NodeId, (SocketAddr, PublicKey)>,
     },
-    /// The effective membership of the Raft log: sent before the entry (or truncation, or snapshot) that makes it so is reported as stored.
-    /// Answered with [`ToWorker::MembershipKnown`].
+    /// The effective Raft membership. Sent before the entry, truncation or snapshot that sets it is
+    /// reported as stored. Acknowledged with [`ToWorker::MembershipKnown`].
     Membership(LeaseMembership),
-    /// All VIP groups of the rule set. A group that is no longer among them is released.
+    /// All VIP groups. A group that is no longer listed is released.
     Groups(Vec<GroupOrder>),
-    /// Whether rules are in this director's kernel, so that it may take VIPs. Sent at each change.
+    /// True if the kernel has the configuration, so that this director may hold VIPs. Sent on every
+    /// change.
     Ready(bool),
-    /// How fit this director is for each group, sent at each change; a group that is not named is [`Fitness::WELL`].
+    /// This director's fitness per group, sent on every change. Groups that are not listed are
+    /// fully fit.
     Fitness(BTreeMap<VipName, Fitness>),
-    /// Neighbours do not look for these groups here: announce once more those that are held.
+    /// Re-announce those of these groups that are held, because neighbours send their traffic
+    /// elsewhere.
     Announce(BTreeSet<VipName>),
-    /// An administrator wants a group that this node holds on another director. Answered with [`ToWorker::SwitchedOver`] once that one is heard to have it.
+    /// Hand a held group to another director. [`ToWorker::SwitchedOver`] follows once that director
+    /// announces it.
     SwitchOver {
-        /// Which group.
         group: VipName,
-        /// Where to.
         to: NodeId,
     },
-    /// Sign of life, every [`BEAT`]; a worker silent for [`WORKER_HUNG`] is killed and started again, later ones after a longer silence.
+    /// Heartbeat, sent every [`HEARTBEAT_INTERVAL`]. A worker that is silent for
+    /// [`HEARTBEAT_TIMEOUT`] is restarted, and its successors get a longer timeout.
     Beat,
-    /// The node leaves the cluster: release everything, take everything away, then answer [`ToWorker::Released`].
+    /// The node leaves the cluster: release and remove everything, then send
+    /// [`ToWorker::Released`].
     Leave,
-    /// Why this node's member cannot start, for the service manager; `None`: it has. Sent at each change.
+    /// The reason why this node cannot start as a member, for the service manager. `None` once it
+    /// has started.
     NotStarted(Option<String>),
-    /// An administrator takes the node out of service: release everything, ask for nothing again until this guard ends, and answer
-    /// [`ToWorker::Released`]. The node stays a member, so the guard goes on voting.
+    /// An operator withdraws the node: release everything until this guard exits, then send
+    /// [`ToWorker::Released`]. The node stays a member and keeps voting.
     Withdraw,
-    /// Answer to [`ToWorker::AboutToStop`]: the other directors have the connections.
+    /// Response to [`ToWorker::AboutToStop`]: the other directors have copied the connections.
     MayStop,
 }
 
 /// From guard to worker.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum ToWorker {
-    /// The voter side knows the membership with this log index.
+    /// The voter has the membership with this id.
     MembershipKnown(crate::vip::MembershipId),
-    /// Sent at each change and after `Hello`.
+    /// The guard's current problems. Sent on every change and after `Hello`.
     Remarks(Vec<GuardProblem>),
-    /// What this node holds, what the kernel would not let it take, and why it has no fence, if it has none; sent at each change and after `Hello`.
+    /// The held groups, the blockers of others, and the fence error if any. Sent on every change
+    /// and after `Hello`.
     Ownership(Ownership, Obstacles, Option<String>),
-    /// Somebody else had changed addresses that are the guard's. Said once, to a worker that has said hello.
+    /// The guard reverted an address change. Sent once, and only after `Hello`.
     PutBack(AddressDrift),
-    /// Another machine has announced a group that was to be switched over.
+    /// Another machine announced a group that was being switched over.
     SwitchedOver {
-        /// Which group.
         group: VipName,
-        /// How long after the guard had begun to take its addresses off.
+        /// The ARP gap: time since this guard stopped answering for the group.
         nobody_had_it: std::time::Duration,
     },
-    /// Answer to [`ToGuard::Leave`] and [`ToGuard::Withdraw`].
+    /// Response to [`ToGuard::Leave`] and [`ToGuard::Withdraw`].
     Released,
-    /// The guard shuts down (SIGTERM): finish, within [`WORKER_STOP`].
+    /// The guard is shutting down (SIGTERM). Exit within [`WORKER_STOP_TIMEOUT`].
     Stop,
-    /// The guard was told to reload (SIGHUP): read the files of `[tls]` now.
+    /// The guard got SIGHUP: reload the files of `[tls]`.
     Reload,
-    /// The guard gives its VIPs up at [`ToGuard::MayStop`], or after [`PREPARE_STOP`].
+    /// The guard will release its VIPs on [`ToGuard::MayStop`], or after [`PREPARE_STOP`].
     AboutToStop,
 }
 
-/// How often a worker shows that it lives.
 pub const BEAT: std::time::Duration = std::time::Duration::from_secs(1);
-/// A worker silent for so long hangs.
+/// A worker that is silent for this long is considered hung.
 pub const WORKER_HUNG: std::time::Duration = std::time::Duration::from_secs(8);
-/// How long the guard goes on holding VIPs without a worker.
+/// Time without a worker after which this director becomes the last resort for its VIPs.
 pub const WORKER_GRACE: std::time::Duration = std::time::Duration::from_secs(10);
-/// How long a stopping guard keeps its VIPs while other directors copy the connections.
+/// Time that a stopping guard keeps its VIPs while other directors copy the connections.
 pub const PREPARE_STOP: std::time::Duration = std::time::Duration::from_secs(3);
-/// How long a worker may take to stop.
 pub const WORKER_STOP: std::time::Duration = std::time::Duration::from_secs(3);
-/// Longest frame, in bytes: all VIP groups of a cluster, each with as many addresses of IPv6 as it may have.
+/// Fits all VIP groups of a cluster, each with the maximum number of IPv6 addresses.
 pub const MAX_FRAME_BYTES: usize = 16 << 20;

@@ -1,4 +1,4 @@
-//! What the guard tells the service manager, and when (sd_notify(3)). Pure.
+//! Decides which sd_notify(3) notifications to send to the service manager.
 
 use crate::{
     clock::BootInstant,
@@ -6,42 +6,40 @@ use crate::{
 };
 use std::time::Duration;
 
-/// VIPs that are named in one line; the rest is counted.
+/// VIP groups listed by name in the status line.
 const NAMED: usize = 8;
 
-/// One thing to tell.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Word {
-    /// The node can be spoken with: its worker serves the admin API.
+    /// The worker serves the admin API.
     Ready,
-    /// One line for people.
+    /// The status line for `systemctl status`.
     Status(String),
-    /// All is well; said again before the service manager's patience ends.
+    /// A watchdog ping.
     Alive,
 }
 
-/// What a guard knows of itself at one time.
+/// A snapshot of the guard's state.
 #[derive(Clone, Copy, Debug)]
 pub struct Standing<'a> {
-    /// A worker has shown itself, ever.
+    /// True once any worker has responded.
     pub served: bool,
-    /// The worker lives, or may yet be mended from here, see [`super::supervisor::Supervisor::is_tended`].
+    /// True if the worker is alive or may still recover; see `Supervisor::is_worker_alive`.
     pub tended: bool,
-    /// A worker runs now.
+    /// True if a worker is running now.
     pub worker: bool,
-    /// The program on disk is of another build, and no worker of it can be used.
+    /// The binary on disk is incompatible with this guard.
     pub other_build: bool,
-    /// An administrator has taken the node out of service.
+    /// An operator withdrew the node.
     pub withdrawn: bool,
-    /// Who this node is, in a cluster.
+    /// Node id and cluster id, if in a cluster.
     pub node: Option<(NodeId, &'a str)>,
-    /// Why this node cannot be a member of its cluster for now.
+    /// The reason why this node cannot start as a member.
     pub not_started: Option<&'a str>,
-    /// What it holds there.
     pub held: &'a Ownership,
 }
 
-/// What has been told so far.
+/// Tracks what has been sent so far.
 #[derive(Clone, Debug)]
 pub struct Report {
     every: Option<Duration>,
@@ -51,18 +49,18 @@ pub struct Report {
 }
 
 impl Report {
-    /// `patience`: after how long a silence the service manager kills this process, if it does.
+    /// `watchdog_timeout` is the service manager's, if enabled.
     pub fn new(patience: Option<Duration>, now: BootInstant) -> Self {
         Self { every: patience.map(|patience| patience / 2), next: now, ready: false, status: String::new() }
     }
 
-    /// When [`Report::step`] wants to be called at the latest.
+    /// Latest time for the next [`StatusReporter::step`].
     pub fn deadline(&self) -> Option<BootInstant> {
         self.every.map(|_| self.next)
     }
 
-    /// What is to be told now. Call it at every turn of the guard's loop that is more than an answer to a datagram: a loop that does not turn says nothing, and that is
-    /// what the service manager waits for.
+    /// Returns the notifications that are due. Call it from the event loop on every non-routine
+    /// turn, so that a stuck loop triggers the watchdog.
     pub fn step(&mut self, standing: Standing<'_>, now: BootInstant) -> Vec<Word> {
         let mut words = Vec::new();
         if standing.served && !self.ready {
@@ -89,18 +87,18 @@ fn status(standing: Standing<'_>) -> String {
         (Some(why), _) => format!("not started: {}", why.replace(char::is_control, " ")),
         (None, Some((id, cluster))) if standing.withdrawn => {
             format!(
-                "{id} of cluster {cluster}, withdrawn by an administrator: systemctl restart lvs-agent puts it back in service"
+                "{id} of cluster {cluster}, withdrawn by an operator: run systemctl restart lvs-agent to return it to service"
             )
         }
-        (None, None) => "in no cluster: waits for init or join".to_owned(),
+        (None, None) => "not in a cluster: waiting for init or join".to_owned(),
         (None, Some((id, cluster))) => format!("{id} of cluster {cluster}, {}", holding(standing.held)),
     };
     match (standing.other_build, standing.worker) {
         (true, _) => format!(
-            "{doing}; has no worker, since the program on disk is of another build than this guard: systemctl restart lvs-agent"
+            "{doing}; no worker, because the binary on disk is a different build than the running guard: run systemctl restart lvs-agent"
         ),
         (false, true) => doing,
-        (false, false) => format!("{doing}; its worker is down, trying again"),
+        (false, false) => format!("{doing}; worker is down, restarting it"),
     }
 }
 
@@ -109,8 +107,8 @@ fn holding(ownership: &Ownership) -> String {
     let names: Vec<&str> = held.map(|(vip, _)| vip.as_str()).collect();
     let more = if names.len() > NAMED { ", …" } else { "" };
     match names.len() {
-        0 => "holds no vip".to_owned(),
-        count => format!("holds {count} of {} vips: {}{more}", ownership.len(), names[..count.min(NAMED)].join(", ")),
+        0 => "no active VIP groups".to_owned(),
+        count => format!("active for {count} of {} VIP groups: {}{more}", ownership.len(), names[..count.min(NAMED)].join(", ")),
     }
 }
 
@@ -137,64 +135,64 @@ mod tests {
     }
 
     #[test]
-    fn it_is_ready_once_and_only_when_the_worker_has_shown_itself() {
+    fn ready_is_sent_once_after_worker_responds() {
         let (none, mut report) = (Ownership::new(), Report::new(None, at(0)));
         let waits = Standing { served: false, node: None, ..standing(&none) };
-        assert_eq!(report.step(waits, at(0)), [Word::Status("in no cluster: waits for init or join".to_owned())]);
+        assert_eq!(report.step(waits, at(0)), [Word::Status("not in a cluster: waiting for init or join".to_owned())]);
         assert_eq!(report.step(Standing { served: true, ..waits }, at(1)), [Word::Ready]);
         assert_eq!(report.step(Standing { served: true, ..waits }, at(2)), []);
         assert_eq!(report.deadline(), None);
     }
 
     #[test]
-    fn a_change_is_told_once() {
+    fn status_is_sent_only_on_change() {
         let held = Holding::Held { epoch: 1, since_unix_ms: 0 };
         let ownership = Ownership::from([("web".parse().unwrap(), held), ("db".parse().unwrap(), Holding::NotHeld)]);
         let mut report = Report::new(None, at(0));
-        let told = Word::Status("n3 of cluster blue, holds 1 of 2 vips: web".to_owned());
+        let told = Word::Status("n3 of cluster blue, active for 1 of 2 VIP groups: web".to_owned());
         assert_eq!(report.step(standing(&ownership), at(0)), [Word::Ready, told]);
         assert_eq!(report.step(standing(&ownership), at(1)), []);
-        let told = Word::Status("n3 of cluster blue, holds 1 of 2 vips: web; its worker is down, trying again".to_owned());
+        let told = Word::Status("n3 of cluster blue, active for 1 of 2 VIP groups: web; worker is down, restarting it".to_owned());
         assert_eq!(report.step(Standing { worker: false, ..standing(&ownership) }, at(2)), [told]);
     }
 
     #[test]
-    fn what_keeps_a_node_from_starting_is_said_in_one_line_and_the_node_is_ready_all_the_same() {
+    fn startup_blocker_is_one_line_and_still_ready() {
         let (none, mut report) = (Ownership::new(), Report::new(None, at(0)));
         let waits = Standing { node: None, not_started: Some("waiting for address 10.0.0.11\nREADY=0"), ..standing(&none) };
         let told = Word::Status("not started: waiting for address 10.0.0.11 READY=0".to_owned());
         assert_eq!(report.step(waits, at(0)), [Word::Ready, told]);
-        let told = Word::Status("n3 of cluster blue, holds no vip".to_owned());
+        let told = Word::Status("n3 of cluster blue, no active VIP groups".to_owned());
         assert_eq!(report.step(standing(&none), at(1)), [told]);
     }
 
     #[test]
-    fn a_program_of_another_build_is_named_whether_its_worker_has_just_been_started_or_has_ended() {
+    fn build_mismatch_is_reported_across_restarts() {
         let none = Ownership::new();
         let other = Standing { other_build: true, ..standing(&none) };
         let mut report = Report::new(None, at(0));
-        let told = "n3 of cluster blue, holds no vip; has no worker, since the program on disk is of another build than this guard: systemctl restart lvs-agent";
+        let told = "n3 of cluster blue, no active VIP groups; no worker, because the binary on disk is a different build than the running guard: run systemctl restart lvs-agent";
         assert_eq!(report.step(other, at(0)), [Word::Ready, Word::Status(told.to_owned())]);
         assert_eq!(report.step(Standing { worker: false, ..other }, at(1)), []);
-        assert_eq!(report.step(standing(&none), at(2)), [Word::Status("n3 of cluster blue, holds no vip".to_owned())]);
+        assert_eq!(report.step(standing(&none), at(2)), [Word::Status("n3 of cluster blue, no active VIP groups".to_owned())]);
     }
 
     #[test]
-    fn a_node_that_was_withdrawn_says_so_and_how_it_comes_back() {
+    fn withdrawn_status_names_the_way_back() {
         let none = Ownership::new();
-        let told = "n3 of cluster blue, withdrawn by an administrator: systemctl restart lvs-agent puts it back in service";
+        let told = "n3 of cluster blue, withdrawn by an operator: run systemctl restart lvs-agent to return it to service";
         assert_eq!(status(Standing { withdrawn: true, ..standing(&none) }), told);
     }
 
     #[test]
-    fn a_long_list_is_cut() {
+    fn long_group_list_is_truncated() {
         let held = Holding::Held { epoch: 1, since_unix_ms: 0 };
         let ownership: Ownership = (0..20).map(|n| (format!("vip{n:02}").parse().unwrap(), held)).collect();
-        assert_eq!(holding(&ownership), "holds 20 of 20 vips: vip00, vip01, vip02, vip03, vip04, vip05, vip06, vip07, …");
+        assert_eq!(holding(&ownership), "active for 20 of 20 VIP groups: vip00, vip01, vip02, vip03, vip04, vip05, vip06, vip07, …");
     }
 
     #[test]
-    fn it_is_alive_at_half_of_the_patience_as_long_as_the_worker_is_tended() {
+    fn watchdog_is_pinged_while_worker_is_alive() {
         let none = Ownership::new();
         let mut report = Report::new(Some(Duration::from_secs(10)), at(0));
         let alive = |report: &mut Report, tended, now| {
@@ -205,7 +203,7 @@ mod tests {
         assert!(!alive(&mut report, true, 4));
         assert!(alive(&mut report, true, 5));
         assert!(!alive(&mut report, false, 10));
-        // Silence is no spinning: it looks again at the next beat.
+        // A skipped ping still advances the deadline, so the loop does not spin.
         assert_eq!(report.deadline(), Some(at(15)));
         assert!(alive(&mut report, true, 15));
     }

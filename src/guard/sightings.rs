@@ -1,5 +1,5 @@
-//! What this node sees on its own interfaces: which groups have a link that carries them, which VIPs are where they should not be, and which are gone
-//! from where they should be. Pure.
+//! Monitors this node's interfaces: unusable links, VIPs that should not be present, and held VIPs
+//! that are missing.
 
 use super::{
     links::{Links, Unusable},
@@ -25,32 +25,32 @@ use std::{
 
 mod sources;
 
-/// A VIP that somebody else takes off again and again is put back with this pause.
+/// Minimum interval between restores of a VIP that another program keeps removing.
 const PUT_BACK_EVERY: Duration = Duration::from_millis(50);
-/// Lines for `status`; the log has all.
+/// Limit on problems in `status`. The log has all of them.
 const MOST_PROBLEMS: usize = 32;
 
-/// What the leases have on interfaces.
+/// The addresses that the leases have on interfaces.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Claims {
-    /// Where a VIP may be because of them.
+    /// Placements that the leases may legitimately occupy.
     pub ours: BTreeSet<Placement>,
-    /// Where the VIPs of each group are that is held.
+    /// Placements of each held group.
     pub held: BTreeMap<VipName, BTreeSet<Placement>>,
 }
 
-/// What is to be done.
+/// The actions that follow from the state of the interfaces.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Judgement {
-    /// Which groups this node cannot hold because of their interface, and why.
+    /// Groups whose interface is unusable, with the reasons.
     pub barred: Obstacles,
-    /// Groups whose addresses are to be put on again and announced.
+    /// Groups to reinstall and announce.
     pub disturbed: Vec<VipName>,
-    /// To be taken off, each answered with [`Sightings::taken_off`].
+    /// Addresses to remove. Report each result with [`InterfaceMonitor::record_removal`].
     pub strays: Vec<Stray>,
 }
 
-/// Where a group that is held by VRRP is advertised.
+/// The VRRP settings that determine a group's source address.
 #[derive(Clone, Debug)]
 struct Speaking {
     interface: String,
@@ -58,42 +58,44 @@ struct Speaking {
     peers: BTreeSet<IpAddr>,
 }
 
-/// See the file's first line.
+/// A model of this machine's interfaces and addresses.
+///
+/// It evaluates the resulting state rather than single events. The kernel notifies before it
+/// acknowledges a request, so the guard's own changes never look foreign.
 #[derive(Clone, Debug)]
 pub struct Sightings {
-    /// This node's own address, which is never taken off.
+    /// This node's own address, which is never removed.
     own: IpAddr,
     links: Links,
     addresses: BTreeSet<(u32, IpAddr, u8)>,
-    /// The links on which the guard has VIPs of an interface, by their index: the name of each, and the interface.
+    /// The guard's virtual MAC links by index, each with its name and parent index.
     above: BTreeMap<u32, (String, u32)>,
     /// Interfaces without ARP.
     without_arp: BTreeSet<u32>,
-    /// Something is not as it was at the last judgement.
+    /// Something changed since the last assessment.
     changed: bool,
-    /// The same of interfaces alone.
+    /// A link changed since the last assessment.
     links_changed: bool,
-    /// The addresses of every group of the rules.
+    /// The addresses of all configured groups.
     groups: BTreeMap<IpAddr, VipName>,
-    /// The groups whose VIPs this node has as a real server, without answering for them.
+    /// Groups for which this node is a real server that does not answer ARP.
     silent: BTreeSet<VipName>,
-    /// The interfaces of the groups that this node may hold.
+    /// The interfaces of the groups that this node is eligible for.
     mine: BTreeMap<VipName, BTreeSet<String>>,
-    /// Where the groups that are held by VRRP are advertised.
     speaking: BTreeMap<VipName, Speaking>,
-    /// Those that cannot be held, with the interface that is why.
+    /// Blocked groups, with the interface at fault.
     barred: BTreeMap<VipName, (String, Unusable)>,
-    /// Interfaces that have been down since the last judgement.
+    /// Interfaces that came back up since the last assessment.
     flapped: BTreeSet<u32>,
-    /// When a group was put back.
+    /// Time of each group's last restore.
     put_back: BTreeMap<VipName, BootInstant>,
-    /// A group's addresses are gone, and it is to be put back then.
+    /// Time of a restore that the rate limit has deferred.
     next_put_back: Option<BootInstant>,
     strays: Strays,
 }
 
 impl Sightings {
-    /// `own`: this node's own address.
+    /// `own` is this node's address.
     pub fn new(own: IpAddr) -> Self {
         Self {
             own,
@@ -115,7 +117,8 @@ impl Sightings {
         }
     }
 
-    /// All that there is, interfaces first. `first`: nobody has looked before, so that what is up may have been so for long.
+    /// Replaces the state with a full dump, interfaces first. In the `first` dump, links that are
+    /// up count as long established.
     pub fn list(&mut self, changes: Vec<Change>, first: bool, now: BootInstant) {
         self.addresses.clear();
         self.above.clear();
@@ -131,7 +134,8 @@ impl Sightings {
         }
     }
 
-    /// A change. Returns whether it is understood: if not, everything is to be listed anew.
+    /// Applies an event. Returns false if it refers to an unknown interface, which requires a new
+    /// dump.
     pub fn change(&mut self, change: Change, now: BootInstant) -> bool {
         let known = match &change {
             Change::Address { index, gone, .. } => *gone || self.links.name(*index).is_some() || self.above.contains_key(index),
@@ -169,7 +173,6 @@ impl Sightings {
         }
     }
 
-    /// The rules: every group. `me` is this node.
     pub fn set_groups(&mut self, orders: &[GroupOrder], me: NodeId) {
         (self.changed, self.links_changed) = (true, true);
         let addresses = |order: &GroupOrder| {
@@ -183,14 +186,15 @@ impl Sightings {
         self.mine = mine.map(|order| (order.group.name.clone(), interfaces(order))).collect();
     }
 
-    /// Whether [`Sightings::judge`] may have something to say that it has not said. What the leases do to addresses comes back as a change.
+    /// Returns true if [`InterfaceMonitor::assess`] may have a new result. The guard's own address
+    /// changes arrive as events too.
     pub fn has_news(&self, is_busy: bool, now: BootInstant) -> bool {
         let changed = if is_busy { self.links_changed } else { self.changed };
         changed || self.deadline(is_busy).is_some_and(|deadline| deadline <= now)
     }
 
-    /// What is to be done now. Call it only when every change so far has been taken, or what the leases have just done looks like somebody else's doing. `is_busy`:
-    /// addresses are being put on or taken off, so that only links can be judged; the rest is when that is done.
+    /// Returns the actions to take. Call only after applying all events, or the guard's own changes
+    /// look foreign. While `is_busy` with address changes, only links are assessed.
     pub fn judge(&mut self, claims: &Claims, is_busy: bool, now: BootInstant) -> Judgement {
         (self.changed, self.links_changed) = (is_busy && self.changed, false);
         let before = self.barred.clone();
@@ -209,8 +213,8 @@ impl Sightings {
         Judgement { barred: self.obstacles(), disturbed, strays: self.strays.are(&found, now) }
     }
 
-    /// Groups that are held, and are not where they are held, or whose interface was down too shortly to be seen: neighbours and switches may have
-    /// forgotten them.
+    /// Held groups with a missing address, or whose link flapped briefly, so that neighbours and
+    /// switches may have forgotten them.
     fn disturbed(&mut self, claims: &Claims, now: BootInstant) -> Vec<VipName> {
         let flapped = std::mem::take(&mut self.flapped);
         self.put_back.retain(|group, _| claims.held.contains_key(group));
@@ -235,14 +239,15 @@ impl Sightings {
         disturbed
     }
 
-    /// Whether a VIP is on an interface, or on a link over it.
+    /// Returns true if the VIP is on the interface or on one of its virtual links.
     fn has(&self, interface: u32, vip: IpAddr) -> bool {
         let is_on = |index: u32| self.addresses.contains(&(index, vip, host_prefix(&vip)));
         is_on(interface) || self.above.iter().any(|(link, (_, over))| *over == interface && is_on(*link))
     }
 
-    /// VIPs on interfaces where the leases have not put them. `lo` is the real-server role's. A real server of old may have them on a dummy interface or a tunnel, too:
-    /// nobody hears of them there, since this node is silent about them. One with a network takes all of that to where nobody is, and is a stray.
+    /// Finds VIPs that the leases did not install. `lo` belongs to the real-server role. A real
+    /// server may also keep them on a dummy interface or tunnel, where nothing answers ARP. An
+    /// address with a network prefix is still unexpected there, because it blackholes that network.
     fn found(&self, ours: &BTreeSet<Placement>) -> Vec<Stray> {
         let ours: BTreeSet<(u32, IpAddr)> =
             ours.iter().filter_map(|(interface, address)| Some((self.links.index(interface)?, *address))).collect();
@@ -259,12 +264,12 @@ impl Sightings {
         found.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
-    /// One was taken off, or the kernel has refused that. Returns how often that was tried by now.
+    /// Records the result of a removal and returns the number of attempts so far.
     pub fn taken_off(&mut self, stray: &Stray, result: Result<(), String>, now: BootInstant) -> u32 {
         self.strays.taken_off(stray, result, now)
     }
 
-    /// When [`Sightings::judge`] is due even if nothing changes.
+    /// Time of the next assessment without an event.
     pub fn deadline(&self, is_busy: bool) -> Option<BootInstant> {
         let settling = self.barred.values().filter(|(_, why)| *why == Unusable::Settling);
         let steady = settling.filter_map(|(interface, _)| self.links.steady_at(interface));
@@ -272,10 +277,10 @@ impl Sightings {
         steady.chain(of_addresses).min()
     }
 
-    /// One line for each thing that a person should look at.
+    /// Current problems, for `status`.
     pub fn problems(&self) -> Vec<GuardProblem> {
         let barred = self.barred.iter().filter_map(|(group, (interface, why))| {
-            // The worker tells of those that are not there.
+            // The worker reports missing interfaces.
             let state = Some(said(*why)).filter(|_| *why != Unusable::Absent)?.to_owned();
             Some(GuardProblem::InterfaceDown { group: group.clone(), interface: interface.clone(), state })
         });
@@ -293,10 +298,10 @@ impl Sightings {
 
 fn said(why: Unusable) -> &'static str {
     match why {
-        Unusable::Absent => "is not there",
-        Unusable::Down(LinkState::SetDown) => "is set down",
+        Unusable::Absent => "does not exist",
+        Unusable::Down(LinkState::SetDown) => "is administratively down",
         Unusable::Down(LinkState::NoCarrier) => "has no carrier",
-        Unusable::Down(LinkState::NotOperational) => "is not in operation (see `operstate` of `ip link`)",
+        Unusable::Down(LinkState::NotOperational) => "is not operational (see `operstate` in `ip link`)",
         Unusable::Down(LinkState::Up) | Unusable::Settling => "has been up for less than a second",
     }
 }

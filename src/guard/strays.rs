@@ -1,56 +1,52 @@
-//! VIPs that somebody else has put on an interface of this node: when each is taken off, and what is said of it. Pure.
+//! Schedules and reports the removal of VIPs that another program added. Removal backs off, so that
+//! a program that keeps re-adding a VIP is not fought at full speed.
 
 use super::problem::GuardProblem;
 use crate::{clock::BootInstant, model::VipName};
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
-/// So often one is taken off at once.
+/// Removals without delay.
 const AT_ONCE: u32 = 5;
-/// Then the pauses begin with this one and double,
+/// First backoff, which then doubles.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
-/// up to this.
 const LONGEST_PAUSE: Duration = Duration::from_secs(60);
-/// One that stays away for so long is a new one when it comes again.
+/// An address that stays away for this long starts with a fresh count.
 const OVER_AFTER: Duration = Duration::from_secs(60);
-/// `status` tells of one for so long after it was last seen.
+/// `status` reports an address for this long after it was last seen.
 const TOLD_FOR: Duration = Duration::from_secs(600);
-/// So many are taken off in one go: the loop has deadlines.
+/// Removals per loop turn, to protect deadlines.
 const MOST_DUE: usize = 16;
-/// The others come after this.
+/// Delay for the rest.
 const TURN: Duration = Duration::from_millis(1);
-/// So many are remembered; all others are taken off as well, and told in the log.
+/// Addresses tracked. Others are still removed and logged.
 const MOST: usize = 64;
 
-/// Where somebody has put which VIP.
+/// A VIP on an interface where the guard did not put it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Stray {
-    /// The group that the address is of.
     pub group: VipName,
-    /// The address.
     pub address: IpAddr,
-    /// The interface.
     pub interface: String,
 }
 
 #[derive(Clone, Debug)]
 struct History {
-    /// Attempts to take it off since it was last away for long.
+    /// Removal attempts since the last long absence.
     attempts: u32,
-    /// Not to be taken off before then.
+    /// Earliest time of the next removal.
     next: BootInstant,
-    /// When it was last seen.
     seen: BootInstant,
     here: bool,
-    /// What the kernel said when it would not let it be taken off.
+    /// The kernel's error from the last removal.
     refused: Option<String>,
 }
 
-/// All of them.
 #[derive(Clone, Default, Debug)]
 pub struct Strays(BTreeMap<Stray, History>);
 
 impl Strays {
-    /// These are there now. Which are to be taken off now; answer with [`Strays::taken_off`].
+    /// Updates the set of present addresses and returns those to remove now. Report each result
+    /// with [`UnexpectedAddresses::record_removal`].
     pub fn are(&mut self, found: &[Stray], now: BootInstant) -> Vec<Stray> {
         for (stray, history) in &mut self.0 {
             let is_here = found.contains(stray);
@@ -77,7 +73,7 @@ impl Strays {
         due
     }
 
-    /// One was taken off, or the kernel has refused. Returns how often that was tried by now.
+    /// Records the result of a removal and returns the number of attempts so far.
     pub fn taken_off(&mut self, stray: &Stray, result: Result<(), String>, now: BootInstant) -> u32 {
         let Some(history) = self.0.get_mut(stray) else { return 1 };
         history.attempts = history.attempts.saturating_add(1);
@@ -92,17 +88,17 @@ impl Strays {
         history.attempts
     }
 
-    /// Whether this many attempts are so many that somebody must be putting it there again and again.
+    /// Returns true if this many attempts show that a program keeps re-adding the address.
     pub fn is_contest(attempts: u32) -> bool {
         attempts >= AT_ONCE
     }
 
-    /// When one that is there is to be taken off, or one is not to be told of any more.
+    /// Time of the next removal or report expiry.
     pub fn deadline(&self) -> Option<BootInstant> {
         self.0.values().map(|history| if history.here { history.next } else { history.seen + TOLD_FOR }).min()
     }
 
-    /// One line each, for `status`.
+    /// Current problems, for `status`.
     pub fn problems(&self) -> impl Iterator<Item = GuardProblem> + '_ {
         self.0.iter().map(|(Stray { group, address, interface }, history)| {
             let (group, address, interface) = (group.clone(), *address, interface.clone());
@@ -116,7 +112,7 @@ impl Strays {
         })
     }
 
-    /// Forgets the one that was not seen for longest.
+    /// Evicts the least recently seen entry if the table is full.
     fn make_room(&mut self, for_one: &Stray) {
         if self.0.len() >= MOST && !self.0.contains_key(for_one) {
             let oldest = self.0.iter().min_by_key(|(_, history)| history.seen).map(|(stray, _)| stray.clone());
@@ -138,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn who_puts_it_there_again_at_once_is_answered_five_times_and_then_ever_more_slowly() {
+    fn recurring_address_backs_off_after_five_removals() {
         let mut strays = Strays::default();
         let mut taken_off = Vec::new();
         let mut millis = 0;
@@ -151,11 +147,11 @@ mod tests {
         }
         let seconds: Vec<u64> = taken_off.iter().map(|millis| millis / 1000).collect();
         assert_eq!(seconds, [0, 0, 0, 0, 0, 0, 1, 3, 7, 15, 31, 63, 123, 183, 243, 303, 363]);
-        assert!(strays.problems().next().unwrap().to_string().contains("again and again"), "{:?}", strays.problems().next());
+        assert!(strays.problems().next().unwrap().to_string().contains("keeps adding"), "{:?}", strays.problems().next());
     }
 
     #[test]
-    fn one_that_stays_away_for_a_minute_is_a_new_one_and_is_told_for_ten() {
+    fn count_resets_after_a_minute_and_report_after_ten() {
         let mut strays = Strays::default();
         for millis in 0..7 {
             for due in strays.are(&[stray()], at(millis)) {
@@ -174,18 +170,18 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_of_the_kernel_is_said_and_tried_again_after_a_second() {
+    fn failed_removal_is_reported_and_retried() {
         let mut strays = Strays::default();
         assert_eq!(strays.are(&[stray()], at(0)), [stray()]);
         strays.taken_off(&stray(), Err("not permitted".to_owned()), at(0));
-        assert!(strays.problems().next().unwrap().to_string().ends_with("cannot be taken off: not permitted"));
+        assert!(strays.problems().next().unwrap().to_string().ends_with("not the active director: not permitted"));
         assert_eq!(strays.deadline(), Some(at(1000)));
         assert_eq!(strays.are(&[stray()], at(999)), []);
         assert_eq!(strays.are(&[stray()], at(1000)), [stray()]);
     }
 
     #[test]
-    fn so_many_are_remembered_and_all_are_taken_off() {
+    fn tracking_is_bounded_but_all_are_removed() {
         let mut strays = Strays::default();
         let many: Vec<Stray> = (0..100).map(|n| Stray { interface: format!("eth{n}"), ..stray() }).collect();
         let mut left: Vec<Stray> = many;

@@ -1,102 +1,98 @@
-//! The worker's life, decided: when it is started, killed, given up on, stopped. Pure.
+//! The worker's supervisor state machine: start, restart with backoff, heartbeat timeout and
+//! shutdown.
 
 use super::protocol::{WORKER_GRACE, WORKER_HUNG, WORKER_STOP};
 use crate::clock::BootInstant;
 use std::time::Duration;
 
-/// A worker that ended is started again after so long at first, and twice as long each time,
+/// First restart delay, which then doubles.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
-/// at most after so long,
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
-/// and as at first when it had lived for so long.
+/// A worker that ran for this long resets the restart delay.
 const HEALTHY_AFTER: Duration = Duration::from_secs(30);
 
-/// A worker that was silent for [`WORKER_HUNG`] is killed, and its successors may be silent for twice as long each time: with a quarter of a million servers on a
-/// slow machine it may have needed that. At most for so long,
+/// Limit of the heartbeat timeout, which doubles after each hang. A slow machine with a quarter of
+/// a million servers may really need the time.
 const MOST_PATIENCE: Duration = Duration::from_secs(128);
-/// and as at first when one has lived for so long.
+/// A worker that ran for this long resets the heartbeat timeout.
 const CALM_AFTER: Duration = Duration::from_secs(600);
 
-/// What the supervisor is told.
+/// An input of the supervisor.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum WorkerEvent {
-    /// The process runs.
     Started,
-    /// It could not be started.
     StartFailed,
-    /// It showed that it lives.
+    /// Any message arrived from the worker.
     Heard,
-    /// It has the cluster's rules: only now it is back, for one that dies at every start shows that it lives, too.
+    /// The worker has the cluster configuration. Only this counts as recovery, because a
+    /// crash-looping worker also sends heartbeats.
     Useful,
-    /// It is of no use any more, but there.
+    /// The worker is running but unusable.
     Broke,
-    /// Its process is gone.
     Exited,
-    /// The guard shuts down.
+    /// The guard is shutting down.
     Stop,
-    /// A deadline has come.
+    /// A deadline passed.
     Tick,
 }
 
-/// What the supervisor wants done.
+/// An action for the driver.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum WorkerOrder {
-    /// Start the process; answer with [`WorkerEvent::Started`] or [`WorkerEvent::StartFailed`].
+    /// Spawn the process and confirm with [`WorkerEvent::Started`] or [`WorkerEvent::StartFailed`].
     Start,
-    /// Tell it to stop.
     AskToStop,
-    /// Kill it, for this reason.
+    /// Kill the worker, for this reason.
     Kill(&'static str),
-    /// There has been no worker for too long: let others have the VIPs, if they are better off. Said once an absence.
+    /// The worker has been down for too long, so healthier directors should take the VIPs. Emitted
+    /// once per outage.
     BecomeLastResort,
-    /// After that: the worker is back, with the rules.
+    /// The worker has recovered from such an outage.
     BecomeWell,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Phase {
-    /// To be started then.
+    /// Waiting to restart.
     Pausing { until: BootInstant },
-    /// [`WorkerOrder::Start`] is with the driver.
+    /// Waiting for the driver to spawn the process.
     Starting,
-    /// It runs.
     Running { since: BootInstant, heard: BootInstant },
-    /// It has been killed and is not yet gone.
+    /// Killed, but not yet exited.
     Killed { since: BootInstant },
-    /// It has been asked to stop.
+    /// Asked to stop.
     Stopping { kill_at: BootInstant },
-    /// It is gone and stays away, or is being killed for that.
+    /// Killed during shutdown, but not yet exited.
     Ending,
-    /// As above, and gone.
+    /// Exited during shutdown.
     Gone,
 }
 
-/// How long the worker has been away.
+/// The duration of the current worker outage.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Absence {
-    /// It is there.
     None,
-    /// Since then; the VIPs are still held.
+    /// Within the grace period; VIPs are still held.
     Since(BootInstant),
-    /// For too long; this node is the last resort.
+    /// Beyond the grace period; this node is the last resort.
     TooLong,
 }
 
-/// One guard's view of its worker, through all its processes.
+/// Supervises a guard's successive worker processes.
 #[derive(Clone, Debug)]
 pub struct Supervisor {
     phase: Phase,
     pause: Duration,
-    /// A worker that is silent for so long hangs.
+    /// The current heartbeat timeout.
     patience: Duration,
     absence: Absence,
-    /// When a worker last showed that it lives; at first, when this guard started.
+    /// Time of the last message from any worker, or else of the guard's start.
     alive_at: BootInstant,
     spoken: bool,
 }
 
 impl Supervisor {
-    /// The first worker is due at once.
+    /// The first worker starts immediately.
     pub fn new(now: BootInstant) -> Self {
         Self {
             phase: Phase::Pausing { until: now },
@@ -108,14 +104,14 @@ impl Supervisor {
         }
     }
 
-    /// Takes one event; says what is to be done, in order.
+    /// Handles one event and returns its effects in order.
     pub fn step(&mut self, event: WorkerEvent, now: BootInstant) -> Vec<WorkerOrder> {
         match event {
             WorkerEvent::Started => self.started(now),
             WorkerEvent::StartFailed => self.ended(now, None),
             WorkerEvent::Heard => self.heard(now),
             WorkerEvent::Useful => return self.useful(),
-            WorkerEvent::Broke => return self.kill("it says what is not understood", now),
+            WorkerEvent::Broke => return self.kill("protocol error", now),
             WorkerEvent::Exited => self.exited(now),
             WorkerEvent::Stop => return self.stop(now),
             WorkerEvent::Tick => return self.tick(now),
@@ -123,7 +119,7 @@ impl Supervisor {
         Vec::new()
     }
 
-    /// When [`WorkerEvent::Tick`] is due.
+    /// Time of the next [`WorkerEvent::Tick`].
     pub fn deadline(&self) -> Option<BootInstant> {
         let grace_over = match self.absence {
             Absence::Since(since) => Some(since + WORKER_GRACE),
@@ -139,23 +135,23 @@ impl Supervisor {
         grace_over.into_iter().chain(next).min()
     }
 
-    /// After [`WorkerEvent::Stop`]: there is no worker any more, nor will there be.
+    /// Returns true once shutdown is complete.
     pub fn is_gone(&self) -> bool {
         self.phase == Phase::Gone
     }
 
-    /// Whether any worker has ever shown that it lives.
+    /// Returns true if any worker has ever sent a message.
     pub fn has_served(&self) -> bool {
         self.spoken
     }
 
-    /// Whether a worker runs.
     pub fn is_running(&self) -> bool {
         matches!(self.phase, Phase::Running { .. } | Phase::Stopping { .. })
     }
 
-    /// Whether the worker lives, or did so lately that this supervisor may yet bring one up. One that ends again and again, but shows that it
-    /// lives each time, is tended: this guard's vote is of use to the others, and starting it anew would mend nothing.
+    /// Returns true if a worker responded recently enough that it may still recover. A
+    /// crash-looping worker that responds each time counts: the guard's vote is still useful, and
+    /// restarting the guard would not help.
     pub fn is_tended(&self, now: BootInstant) -> bool {
         match self.phase {
             Phase::Stopping { .. } | Phase::Ending | Phase::Gone => true,
@@ -201,7 +197,7 @@ impl Supervisor {
         }
     }
 
-    /// The worker that ran since then, if it ever ran, is to be followed by another.
+    /// Schedules a restart. `since` is the last worker's start time, if it ran.
     fn ended(&mut self, now: BootInstant, since: Option<BootInstant>) {
         if since.is_some_and(|since| now - since >= HEALTHY_AFTER) {
             self.pause = FIRST_PAUSE;
@@ -260,9 +256,9 @@ impl Supervisor {
             }
             Phase::Running { heard, .. } if now >= heard + self.patience => {
                 self.patience = (self.patience * 2).min(MOST_PATIENCE);
-                orders.extend(self.kill("it hangs", now));
+                orders.extend(self.kill("heartbeat timeout", now));
             }
-            Phase::Stopping { kill_at } if now >= kill_at => orders.extend(self.kill("it did not stop in time", now)),
+            Phase::Stopping { kill_at } if now >= kill_at => orders.extend(self.kill("shutdown timeout", now)),
             Phase::Pausing { .. }
             | Phase::Starting
             | Phase::Running { .. }

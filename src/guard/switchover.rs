@@ -1,4 +1,4 @@
-//! Measures a switchover where the VIP was before: for how long nobody answered for it, as a machine on its network sees that is neither client nor successor. Pure.
+//! Measures a switchover's ARP gap on the former holder, by a single clock.
 
 use super::{
     effect::Effect,
@@ -8,22 +8,23 @@ use super::{
 use crate::{clock::BootInstant, model::VipName, vip::ArpSeen};
 use std::{collections::BTreeSet, time::Duration};
 
-/// So long announcements are listened for: until the successor has offered itself, in the slowest timing profile, and then some.
+/// Time to wait for the successor's announcement. Covers the offer timeout of the slowest timing
+/// profile.
 const LASTS: Duration = Duration::from_secs(10);
 
-/// See the file's first line.
+/// The measurement of one switchover.
 #[derive(Clone, Debug)]
 pub struct Switchover {
     group: VipName,
     vips: ArpInterest,
-    /// When the guard began to let it go.
+    /// Time at which the guard stopped answering for the group.
     since: Option<BootInstant>,
-    /// Whatever becomes of it, it is over then.
+    /// The measurement is abandoned at this time.
     until: BootInstant,
 }
 
 impl Switchover {
-    /// An administrator has ordered it. `held`: where the group's addresses are.
+    /// `held` are the group's installed addresses.
     pub fn new(group: &VipName, held: BTreeSet<Placement>, now: BootInstant) -> Self {
         let mut vips = ArpInterest::new();
         for (interface, address) in held {
@@ -32,7 +33,7 @@ impl Switchover {
         Self { group: group.clone(), vips, since: None, until: now + LASTS }
     }
 
-    /// Something is about to be done: perhaps this node answers for the group no more from now on, or has its addresses taken off.
+    /// Starts the clock if the effect fences or removes this group.
     pub fn begins_with(&mut self, act: &Effect, now: BootInstant) {
         if let Effect::Close { group, .. } | Effect::Remove { group, .. } = act
             && *group == self.group
@@ -41,18 +42,17 @@ impl Switchover {
         }
     }
 
-    /// Another machine was seen. For how long nobody answered for the VIP, if that one has it now.
+    /// Returns the gap if this frame is another host's claim of the VIP.
     pub fn sees(&self, group: &VipName, what: ArpSeen, now: BootInstant) -> Option<Duration> {
         self.since.filter(|_| *group == self.group && what == ArpSeen::Claim).map(|since| now - since)
     }
 
-    /// Nothing more is expected of it.
     pub fn is_over(&self, now: BootInstant) -> bool {
         now >= self.until
     }
 }
 
-/// What is listened for: for the leases, and for a switchover.
+/// The addresses to watch, for fallback mode and for a switchover.
 pub fn arp_interest(leases: &Leases, switchover: Option<&Switchover>) -> ArpInterest {
     let mut interest = leases.arp_interest();
     for (interface, vips) in switchover.iter().flat_map(|switchover| &switchover.vips) {
@@ -66,14 +66,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_time_counts_from_the_removal_to_the_first_claim_of_another_machine() {
+    fn gap_runs_from_release_to_first_foreign_claim() {
         let at = |ms| BootInstant::from_boot(Duration::from_millis(ms));
         let (web, db): (VipName, VipName) = ("web".parse().unwrap(), "db".parse().unwrap());
         let places = ["192.0.2.10", "2001:db8::10"].map(|vip| ("eth0".to_owned(), vip.parse().unwrap()));
         let mut switchover = Switchover::new(&web, places.into(), at(1000));
         let listened: Vec<_> = switchover.vips["eth0"].keys().map(ToString::to_string).collect();
         assert_eq!(listened, ["192.0.2.10", "2001:db8::10"]);
-        assert_eq!(switchover.sees(&web, ArpSeen::Claim, at(1001)), None, "it is here still");
+        assert_eq!(switchover.sees(&web, ArpSeen::Claim, at(1001)), None, "the VIP is still held here");
         let remove = |group: &VipName| Effect::Remove { group: group.clone(), places: BTreeSet::new(), why: "", epoch: None };
         switchover.begins_with(&remove(&db), at(1005));
         switchover.begins_with(&Effect::Close { group: web.clone(), places: BTreeSet::new() }, at(1010));

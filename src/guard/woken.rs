@@ -1,32 +1,31 @@
-//! What wakes the guard's loop, and how far its shutting down is.
+//! The event loop's wakeup sources and shutdown state.
 
 use super::io::{kernel_thread::Done, socket::Incoming, worker::WorkerDid};
 use crate::clock::BootInstant;
 
-/// Shutting down.
+/// Progress of a graceful shutdown.
 #[derive(Clone, Copy)]
 pub(super) struct Stopping {
-    /// The VIPs are still held, while other directors copy the connections.
+    /// VIPs are still held while other directors copy the connections.
     pub(super) is_preparing: bool,
-    /// The end of that wait, or else the time by which the VIPs are to be handed over.
+    /// Deadline for that copy, and afterwards for the handover.
     pub(super) retired_by: BootInstant,
-    /// They are, and the worker has been told.
+    /// The handover is over, and the worker was told to stop.
     pub(super) worker_told: bool,
 }
 
-/// What woke the loop.
 pub(super) enum Woken {
     Deadline,
     Terminate,
     Reload,
     Worker(WorkerDid),
-    /// One of the guard's threads has done something.
+    /// A helper thread completed a request.
     Kernel(Done),
-    /// The kernel has something to say of interfaces or addresses.
+    /// Netlink reported interface or address changes.
     Network,
-    /// Another machine says something by ARP, while somebody listens.
+    /// A watched ARP or neighbour discovery frame arrived.
     Arp,
-    /// A VRRP router says something, while this node is one.
+    /// A VRRP packet arrived.
     Vrrp,
     Datagram(Option<Incoming>),
 }

@@ -1,4 +1,5 @@
-//! The bundle: all leases that a node holds, renewed with one question to each voter (docs/lease.md, "The bundle"). Here: its number, and the count of answers.
+//! Batched renewals: one request per voter renews all of a node's leases. Computes the batch id and
+//! counts the responses.
 
 use super::{
     majority_of_each,
@@ -11,17 +12,18 @@ use crate::{
 };
 use std::{collections::VecDeque, net::IpAddr, time::Duration};
 
-/// A holder renews every ttl/4, and a question is of no use after one ttl.
+/// A holder renews every ttl/4, and a request is useless after one ttl.
 const MOST_OPEN: usize = 4;
 
-/// Makes a bundle's number of its leases, in the order of their groups' names.
+/// Hashes a node's leases into a `BatchId`. Add them in order of group name.
 #[derive(Clone, Debug, Default)]
 pub struct BundleContent(Vec<u8>);
 
 impl BundleContent {
-    /// One lease more, with the addresses that the holder asks for.
+    /// Adds a lease with the addresses that its holder requests.
     pub fn add<'a>(&mut self, group: &VipName, life: Life, addresses: impl Iterator<Item = &'a IpAddr>) {
-        // Names have no NUL in them, and each address says its length by its family.
+        // The encoding is unambiguous: names contain no NUL, and the family tag gives an address's
+        // length.
         self.0.extend(group.as_str().as_bytes());
         self.0.push(0);
         self.0.extend(life.to_be_bytes());
@@ -34,13 +36,12 @@ impl BundleContent {
         self.0.push(0);
     }
 
-    /// The number.
     pub fn id(&self) -> BundleId {
         stable_hash(&self.0)
     }
 }
 
-/// A question that voters may still answer.
+/// A batch request that voters may still answer.
 #[derive(Clone, Debug)]
 struct Asked {
     round: Round,
@@ -48,37 +49,37 @@ struct Asked {
     ttl: Duration,
     renewed: Vec<NodeId>,
     is_won: bool,
-    /// A voter did not know the bundle.
+    /// A voter did not recognise the batch id.
     is_unknown: bool,
 }
 
-/// The questions of one node for its bundle that are open.
+/// A node's open batch requests.
 #[derive(Clone, Debug, Default)]
 pub struct BundleRounds {
     open: VecDeque<Asked>,
-    /// So many renewals ask for each group by itself, because a voter did not know the bundle.
+    /// Remaining renewals to send per group because a voter did not recognise the batch.
     apart: u32,
-    /// So many the next time.
+    /// Current backoff, in renewals. Doubles with each unrecognised batch.
     next_apart: u32,
 }
 
-/// After that a node whose bundle is unknown to a voter tries it again: a voter that never knows it costs little then.
+/// Backoff limit, in renewals. Keeps the cost low if a voter never recognises the batch.
 const MOST_APART: u32 = 16;
 
 impl BundleRounds {
-    /// The voters are others: no answer to an earlier question counts.
+    /// Discards the open requests. Call this when the voters change.
     pub fn clear(&mut self) {
         self.open.clear();
     }
 
-    /// A renewal is due. Whether it may ask for the bundle.
+    /// Returns true if the renewal that is now due may be batched. Counts the backoff down.
     pub fn may_ask(&mut self) -> bool {
         let may = self.apart == 0;
         self.apart = self.apart.saturating_sub(1);
         may
     }
 
-    /// Asks for it. `now` was read before.
+    /// Opens a request. `now` must be read before it is sent.
     pub fn ask(&mut self, round: Round, ttl: Duration, now: BootInstant) {
         if self.open.back().is_some_and(|last| last.is_won && !last.is_unknown) {
             self.next_apart = 0;
@@ -89,7 +90,8 @@ impl BundleRounds {
         self.open.push_back(Asked { round, t0: now, ttl, renewed, is_won: false, is_unknown: false });
     }
 
-    /// A voter has renewed all that is in the bundle. Returns when the question was asked and for which ttl, as soon as a majority of each voter set has.
+    /// Counts a voter's renewal. Returns the request's send time and ttl when it first reaches a
+    /// majority of every voter set.
     pub fn renewed(&mut self, by: NodeId, round: Round, membership: &LeaseMembership) -> Option<(BootInstant, Duration)> {
         let asked = self.open(round).filter(|asked| !asked.is_won)?;
         if !asked.renewed.contains(&by) {
@@ -102,14 +104,14 @@ impl BundleRounds {
         Some((asked.t0, asked.ttl))
     }
 
-    /// One whose answers count: a question before one that is won would end earlier.
+    /// Finds an open request. Ignores it if a later one is won, since that lease ends later.
     fn open(&mut self, round: Round) -> Option<&mut Asked> {
         let place = self.open.iter().position(|asked| asked.round == round)?;
         let is_over = self.open.iter().skip(place + 1).any(|later| later.is_won);
         self.open.get_mut(place).filter(|_| !is_over)
     }
 
-    /// A voter does not know the bundle: the next renewals ask for each group by itself, so that it hears of all of them.
+    /// Handles `NotRenewed`: the next renewals go per group, so that the voter learns every lease.
     pub fn unknown(&mut self, round: Round) {
         let Some(asked) = self.open(round) else { return };
         if !std::mem::replace(&mut asked.is_unknown, true) {
@@ -145,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_differs_makes_another_number() {
+    fn any_difference_changes_batch_id() {
         let some: [&[(&str, Life, &[&str])]; 7] = [
             &[],
             &[("a", 1, &["192.0.2.1", "192.0.2.2"])],
@@ -160,22 +162,22 @@ mod tests {
     }
 
     #[test]
-    fn a_majority_of_each_voter_set_renews_once_and_a_late_answer_counts_from_its_own_question() {
+    fn joint_majority_renews_once_from_send_time() {
         let (mut rounds, joint) = (BundleRounds::default(), voters(&[&[1, 2, 3], &[1, 2, 3, 4]]));
         rounds.ask(7, TTL, at(0));
         rounds.ask(8, TTL, at(75));
         assert_eq!([1, 2, 2].map(|voter| rounds.renewed(NodeId(voter), 7, &joint)), [None; 3], "half of four is no majority");
         assert_eq!(rounds.renewed(NodeId(3), 7, &joint), Some((at(0), TTL)));
-        assert_eq!(rounds.renewed(NodeId(4), 7, &joint), None, "it is won already");
+        assert_eq!(rounds.renewed(NodeId(4), 7, &joint), None, "already won");
         assert_eq!([1, 2, 4].map(|voter| rounds.renewed(NodeId(voter), 8, &joint)), [None, None, Some((at(75), TTL))]);
-        assert_eq!([1, 2, 3].map(|voter| rounds.renewed(NodeId(voter), 7, &joint)), [None; 3], "a later one is won");
+        assert_eq!([1, 2, 3].map(|voter| rounds.renewed(NodeId(voter), 7, &joint)), [None; 3], "a later round is won");
         rounds.ask(9, TTL, at(150));
         rounds.clear();
-        assert_eq!([1, 2, 3].map(|voter| rounds.renewed(NodeId(voter), 9, &joint)), [None; 3], "the voters are others");
+        assert_eq!([1, 2, 3].map(|voter| rounds.renewed(NodeId(voter), 9, &joint)), [None; 3], "the voters changed");
     }
 
     #[test]
-    fn a_bundle_that_a_voter_does_not_know_is_tried_ever_more_rarely() {
+    fn unrecognised_batch_backs_off() {
         let mut rounds = BundleRounds::default();
         let mut asked = Vec::new();
         for round in 0..80 {
@@ -196,6 +198,6 @@ mod tests {
         assert!(rounds.may_ask());
         rounds.ask(round + 1, TTL, at(75));
         rounds.unknown(round + 1);
-        assert_eq!([rounds.may_ask(), rounds.may_ask()], [false, true], "it was known in between");
+        assert_eq!([rounds.may_ask(), rounds.may_ask()], [false, true], "a recognised batch resets the backoff");
     }
 }

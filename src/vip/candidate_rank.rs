@@ -1,39 +1,38 @@
-//! Decides when this node may ask for a group: by its rank among the candidates, after a hand-over, and after a lost round.
+//! Schedules a candidate's lease requests: by rank, after a handover and after a lost round.
 
 use super::{LeaseTiming, tally::Tally};
 use crate::{clock::BootInstant, model::NodeId};
 
-/// The candidates of a group in their order, seen from one of them.
+/// A group's ordered candidates, as seen by one of them.
 #[derive(Clone, Debug)]
 pub(super) struct CandidateRank {
     me: NodeId,
     candidates: Vec<NodeId>,
     not_before: BootInstant,
-    /// Until then, a promise to that node counts as released: it has handed over, and its `Release` may still be on its way to the voter.
+    /// The latest handover. A promise to its sender counts as released, because the `Release` may
+    /// still be in flight.
     handed_over: Option<HandedOver>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct HandedOver {
     from: NodeId,
-    /// Who is to ask first.
+    /// The named successor, which requests first.
     first: Option<NodeId>,
-    /// How long that counts.
+    /// Expiry of this record.
     until: BootInstant,
 }
 
 impl CandidateRank {
-    /// No candidates yet.
     pub fn new(me: NodeId) -> Self {
         Self { me, candidates: Vec::new(), not_before: BootInstant::default(), handed_over: None }
     }
 
-    /// Sets the candidates of the group, best first.
+    /// Sets the candidates, best first.
     pub fn candidates_are(&mut self, candidates: Vec<NodeId>) {
         self.candidates = candidates;
     }
 
-    /// Whether this node is a candidate.
     pub fn has_me(&self) -> bool {
         self.candidates.contains(&self.me)
     }
@@ -43,48 +42,48 @@ impl CandidateRank {
         self.candidates.iter().copied().filter(|node| *node != self.me)
     }
 
-    /// This node does not ask before `until`.
+    /// Suspends requests until `until`.
     pub fn back_off(&mut self, until: BootInstant) {
         self.not_before = until;
     }
 
-    /// This node.
     pub fn me(&self) -> NodeId {
         self.me
     }
 
-    /// Whether `node` is another candidate.
+    /// Returns true if `node` is a candidate other than this node.
     pub fn is_other(&self, node: NodeId) -> bool {
         self.others().any(|other| other == node)
     }
 
-    /// Whether nothing keeps this node from asking at `at`.
+    /// Returns true if the backoff has ended by `at`.
     pub fn may_ask(&self, at: BootInstant) -> bool {
         at >= self.not_before
     }
 
-    /// `from` has handed over, and has named who is to ask first.
+    /// Records a handover by `from` and its named successor.
     pub fn hands_over(&mut self, from: NodeId, first: Option<NodeId>, until: BootInstant) {
         self.handed_over = Some(HandedOver { from, first, until });
     }
 
-    /// Whether the node that has handed over a short while before `at` has named this one.
+    /// Returns true if a recent handover named this node as successor.
     pub fn is_named(&self, at: BootInstant) -> bool {
         self.handed_over.is_some_and(|over| over.first == Some(self.me) && at < over.until)
     }
 
-    /// Whether `node` has handed over a short while before `at`.
+    /// Returns true if `node` handed over shortly before `at`.
     pub fn has_handed_over(&self, node: NodeId, at: BootInstant) -> bool {
         self.handed_over.is_some_and(|over| over.from == node && at < over.until)
     }
 
-    /// When this node may ask, if a majority is free at `at`: one step later for each better candidate that has not just handed over.
+    /// Returns this node's request time if a majority is free at `at`: one step later per better
+    /// candidate, except one that has just handed over.
     pub fn turn(&self, at: BootInstant, timing: LeaseTiming) -> BootInstant {
         (at + timing.step.saturating_mul(self.waited_for(at))).max(self.not_before)
     }
 
-    /// When this node may ask after a hand-over: two steps later for each better candidate, which may have to ask twice because its first ask can
-    /// arrive before the `Release`. Whom the former holder has named goes first.
+    /// Returns this node's request time after a handover. A named successor goes first. Each better
+    /// candidate gets two steps, because its first request can overtake the `Release`.
     pub fn turn_after_hand_over(&self, now: BootInstant, timing: LeaseTiming) -> BootInstant {
         let first = self.handed_over.and_then(|over| over.first);
         let waited_for = match first {
@@ -95,7 +94,8 @@ impl CandidateRank {
         (now + timing.step.saturating_mul(2 * bounded(waited_for))).max(self.not_before)
     }
 
-    /// When this node may ask for what it has already under another name.
+    /// Returns the request time for addresses that this node already holds under another group
+    /// name.
     pub fn turn_of_an_heir(&self, now: BootInstant) -> BootInstant {
         now.max(self.not_before)
     }
@@ -104,12 +104,13 @@ impl CandidateRank {
         bounded(self.better().filter(|node| !self.has_handed_over(*node, at)).count())
     }
 
-    /// When to ask again after a lost round.
+    /// Returns the retry time after a lost round, normally the time that the refusals give.
     ///
-    /// Normally at the time that the refusals name. Two candidates that each have a part of the votes release them as soon as they see it; then the
-    /// better one asks again soon, and the other waits for as long as the refusals say. A voter that has not answered yet is expected to answer as
-    /// the others do. A voter that has been silent for the whole round is probably dead, and no reason to ask soon while another candidate has
-    /// promises.
+    /// Two candidates that split the vote both release their grants. The better one then retries
+    /// soon, and the other waits as long as the refusals say. A voter that has not responded yet is
+    /// expected to respond like the others. One that was silent for the whole round is probably
+    /// dead, and is no reason to retry early while another candidate has promises: two voting
+    /// candidates and one dead voter could otherwise block each other forever.
     pub fn again(&self, lost: &Tally, now: BootInstant, timing: LeaseTiming) -> BootInstant {
         let split_is_over = now + timing.renewal_interval();
         let sooner = |by| (lost.has_grants() && self.outranks(by)).then_some(split_is_over);

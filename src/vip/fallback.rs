@@ -1,5 +1,6 @@
-//! What a director does with a VIP group while no majority of the voters answers it: the directors that hear each other elect a holder as VRRP routers do
-//! (RFC 9568), and none takes the VIP before it has looked whether somebody has it (RFC 5227). Pure.
+//! Fallback mode: holds a VIP group while no majority of voters responds. Directors that can reach
+//! each other elect a holder as VRRP routers do (RFC 9568), and probe for the VIP before claiming
+//! it (RFC 5227).
 
 use super::{LeaseTiming, message::Standing};
 use crate::{
@@ -15,22 +16,20 @@ use deference::Deference;
 pub use events::{ArpSeen, Circumstances, FallbackEffect, FallbackEvent, LeaseSide};
 use times::{PROBES, Times};
 
-/// Where it stands.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Phase {
-    /// A majority answers, or this node may not hold the group.
+    /// A majority responds, or this node is not eligible.
     Off,
-    /// None does. It looks for the VIP at that time, if it does not hear of a holder before.
+    /// No majority responds. Probing starts at `next` unless a holder advertises first.
     Standby { next: BootInstant },
-    /// It looks whether anybody has the VIP.
+    /// Probing for another owner of the VIP.
     Probing { sent: u32, next: BootInstant },
-    /// It has the VIP.
     Holding { until: BootInstant, renew_at: BootInstant },
-    /// It takes it off.
+    /// Waiting for the kernel to remove the VIP.
     Removing { of_own_accord: bool },
 }
 
-/// The fallback of one group on one node.
+/// The fallback state machine of one group on one node.
 #[derive(Clone, Debug)]
 pub struct Fallback {
     me: NodeId,
@@ -38,17 +37,16 @@ pub struct Fallback {
     candidates: Vec<NodeId>,
     circumstances: Circumstances,
     phase: Phase,
-    /// It does not look for the VIP before.
+    /// Earliest time of the next probe.
     not_before: BootInstant,
-    /// When it last heard another fallback holder.
+    /// Time of the last advert from another fallback holder.
     heard: Option<BootInstant>,
-    /// Since when a majority answers a fallback holder.
+    /// Time at which a majority began to respond again while this node holds by fallback.
     answered_since: Option<BootInstant>,
     deference: Deference,
 }
 
 impl Fallback {
-    /// One that has just begun.
     pub fn new(me: NodeId, timing: LeaseTiming) -> Self {
         let circumstances = Circumstances { may: None, lease: LeaseSide::Busy, unanswered_since: None, was_answered: false };
         Self {
@@ -64,12 +62,12 @@ impl Fallback {
         }
     }
 
-    /// The candidates of the group, best first.
+    /// Sets the candidates, best first.
     pub fn candidates_are(&mut self, candidates: Vec<NodeId>) {
         self.candidates = candidates;
     }
 
-    /// Takes one event and returns what to do, in order. `now` never goes back.
+    /// Handles one event and returns its effects in order. `now` must be monotonic.
     pub fn step(&mut self, event: FallbackEvent, circumstances: Circumstances, now: BootInstant) -> Vec<FallbackEffect> {
         let mut effects = Vec::new();
         let before = std::mem::replace(&mut self.circumstances, circumstances);
@@ -82,7 +80,7 @@ impl Fallback {
         effects
     }
 
-    /// When [`FallbackEvent::Look`] is due.
+    /// Time of the next [`FallbackEvent::Tick`].
     pub fn deadline(&self) -> Option<BootInstant> {
         match self.phase {
             Phase::Off => self.begins_at(),
@@ -92,7 +90,7 @@ impl Fallback {
         }
     }
 
-    /// Until when this node has the VIP by fallback; `None`: it has not.
+    /// End of the current fallback hold, if any.
     pub fn until(&self) -> Option<BootInstant> {
         match self.phase {
             Phase::Holding { until, .. } => Some(until),
@@ -100,17 +98,18 @@ impl Fallback {
         }
     }
 
-    /// Whether it takes part in an election, so that ARP frames concern it.
+    /// Returns true if this node takes part in an election and therefore needs ARP frames.
     pub fn is_active(&self) -> bool {
         matches!(self.phase, Phase::Standby { .. } | Phase::Probing { .. } | Phase::Holding { .. })
     }
 
-    /// Nothing of it is on an interface.
+    /// Returns true if fallback has no address on an interface.
     pub fn is_at_rest(&self) -> bool {
         !matches!(self.phase, Phase::Holding { .. } | Phase::Removing { .. })
     }
 
-    /// Until then the holder side asks dry: who holds the group by fallback is to have the lease first, so that nothing moves.
+    /// The lease holder side sends only pre-votes until this time. The fallback holder then wins
+    /// the lease and the VIP does not move.
     pub fn asks_dry_until(&self) -> BootInstant {
         match self.phase {
             Phase::Standby { .. } | Phase::Probing { .. } => BootInstant::from_boot(std::time::Duration::MAX),
@@ -119,11 +118,11 @@ impl Fallback {
         }
     }
 
-    /// The lease is this node's: the VIP stays where it is, and whoever holds it by fallback lets go.
+    /// This node has the lease: the VIP stays, and any other fallback holder must release it.
     fn holds_a_lease(&mut self, before: LeaseSide, effects: &mut Vec<FallbackEffect>) {
         match self.phase {
             Phase::Holding { .. } | Phase::Standby { .. } | Phase::Probing { .. } => self.phase = Phase::Off,
-            // What is being removed is put on again after that by the holder side.
+            // The lease side adds the VIP again after the removal.
             Phase::Removing { .. } => self.phase = Phase::Off,
             Phase::Off => {}
         }
@@ -133,10 +132,10 @@ impl Fallback {
         }
     }
 
-    /// As with a lease: it comes before everything else.
+    /// Runs before every event, as for a lease.
     fn remove_in_time(&mut self, now: BootInstant, effects: &mut Vec<FallbackEffect>) {
         if self.until().is_some_and(|until| now >= until.saturating_sub(self.times.removal)) {
-            self.remove("fallback was not renewed in time", false, effects);
+            self.remove("fallback hold expired", false, effects);
         }
     }
 
@@ -144,16 +143,16 @@ impl Fallback {
         match event {
             FallbackEvent::Advert { from, standing, fitness } if from != self.me && self.candidates.contains(&from) => {
                 match standing {
-                    Standing::Leases => self.yield_to("another director holds its lease", self.times.ttl * 2, now, effects),
+                    Standing::Leases => self.yield_to("another director holds the lease", self.times.ttl * 2, now, effects),
                     Standing::FallsBack => self.heard_a_holder(from, fitness, now, effects),
                     Standing::Looks => self.heard_who_looks(from, fitness, now, effects),
                     Standing::LetsGo => self.hears_of_an_end(now),
                 }
             }
             FallbackEvent::Advert { .. } | FallbackEvent::Look => {}
-            FallbackEvent::Seen(ArpSeen::Claim) => self.yield_to("another machine has the vip", self.times.ttl, now, effects),
+            FallbackEvent::Seen(ArpSeen::Claim) => self.yield_to("another host answers for the VIP", self.times.ttl, now, effects),
             FallbackEvent::Seen(ArpSeen::Probe) => self.make_way(now),
-            // Who cannot see whether anybody has the VIP does not take it.
+            // Never claim the VIP without a successful probe.
             FallbackEvent::CannotLook => {
                 if let Phase::Probing { .. } = self.phase {
                     self.phase = Phase::Standby { next: now + self.times.ttl };
@@ -162,7 +161,7 @@ impl Fallback {
             FallbackEvent::InstallFailed => {
                 if self.until().is_some() {
                     self.not_before = now + self.times.back_off;
-                    self.remove("kernel would not take the VIP", true, effects);
+                    self.remove("the kernel rejected the VIP", true, effects);
                 }
             }
             FallbackEvent::Removed => {
@@ -184,19 +183,20 @@ impl Fallback {
         self.deference.begin(now);
         match self.phase {
             Phase::Holding { .. } if self.is_better(from, fitness) => {
-                self.remove("a better director holds it by fallback", false, effects)
+                self.remove("a higher-ranked director holds the VIP in fallback mode", false, effects)
             }
-            // It is told who is better (RFC 9568 §6.4.3).
+            // Tell the worse holder about this one (RFC 9568 §6.4.3).
             Phase::Holding { .. } => {
                 effects.extend([FallbackEffect::Send { to: from, standing: Standing::FallsBack }, FallbackEffect::Announce]);
             }
-            // Preemption is off: whoever holds it keeps it.
+            // No preemption: the current holder keeps the VIP.
             Phase::Standby { .. } | Phase::Probing { .. } => self.phase = Phase::Standby { next: self.after_the_holder(now) },
             Phase::Off | Phase::Removing { .. } => {}
         }
     }
 
-    /// Before it is heard by ARP, or where it is on another part of the VIP's network: the better one goes first.
+    /// Another candidate is probing; the better one goes first. The advert can arrive before its
+    /// ARP probe, or from another partition of the VIP's network.
     fn heard_who_looks(&mut self, from: NodeId, fitness: Fitness, now: BootInstant, effects: &mut Vec<FallbackEffect>) {
         if self.circumstances.lease == LeaseSide::Holds {
             return effects.push(FallbackEffect::Send { to: from, standing: Standing::Leases });
@@ -222,7 +222,8 @@ impl Fallback {
         }
     }
 
-    /// Somebody has the VIP, so this node has it no more (RFC 5227 §2.4 (a)), or does not take it; it looks again after a while.
+    /// Another host has the VIP: release it (RFC 5227 §2.4 (a)) or do not claim it, and probe again
+    /// after `wait`.
     fn yield_to(&mut self, why: &'static str, wait: std::time::Duration, now: BootInstant, effects: &mut Vec<FallbackEffect>) {
         self.not_before = self.not_before.max(now + wait);
         match self.phase {
@@ -232,8 +233,9 @@ impl Fallback {
         }
     }
 
-    /// Another machine looks for the VIP at the same time, which is a conflict (RFC 5227 §2.1.1). A probe does not say whose it is: each stands back for as
-    /// long as all better directors need to find out, the best not at all.
+    /// Handles a simultaneous probe, which is a conflict (RFC 5227 §2.1.1). A probe carries no
+    /// rank, so each director backs off for as long as all better ones need to finish probing. The
+    /// best does not back off.
     fn make_way(&mut self, now: BootInstant) {
         let back = now + self.times.stand_back * self.directors_before();
         match &mut self.phase {
@@ -247,7 +249,7 @@ impl Fallback {
         let is_lost = self.begins_at().is_some_and(|at| now >= at);
         match self.phase {
             Phase::Holding { .. } if self.circumstances.may.is_none() => {
-                self.remove("this node may not hold it any more", true, effects);
+                self.remove("this node is no longer eligible", true, effects);
             }
             Phase::Holding { renew_at, .. } => self.hold_on(renew_at, now, effects),
             Phase::Off if is_lost => {
@@ -272,19 +274,21 @@ impl Fallback {
 
     fn probe(&mut self, sent: u32, now: BootInstant, effects: &mut Vec<FallbackEffect>) {
         effects.push(FallbackEffect::Probe { all: true });
-        // Not before: who is answered by ARP would keep others from it in vain, again and again.
+        // Advertise only with the last probe. A director whose probes keep being answered would
+        // otherwise hold back worse directors in another partition indefinitely.
         if sent + 1 == PROBES {
             self.tell_all(Standing::Looks, effects);
         }
         self.phase = Phase::Probing { sent: sent + 1, next: now + self.times.probe };
     }
 
-    /// Each renewal looks again whether somebody else has the VIP: two networks may have become one, and announcements are rare.
+    /// Every renewal probes again, because two partitions may have merged and announcements are
+    /// rare.
     fn hold_on(&mut self, renew_at: BootInstant, now: BootInstant, effects: &mut Vec<FallbackEffect>) {
         let is_answered = self.begins_at().is_none_or(|at| now < at);
         self.answered_since = self.answered_since.or(Some(now)).filter(|_| is_answered);
         if self.answered_since.is_some_and(|since| now >= since + self.times.until_a_lease) {
-            return self.remove("a majority of the voters answers, and grants no lease", true, effects);
+            return self.remove("quorum is back, but the lease was not granted", true, effects);
         }
         if now >= renew_at {
             self.extend(false, now, effects);
@@ -309,14 +313,16 @@ impl Fallback {
         effects.extend(others.map(|to| FallbackEffect::Send { to: *to, standing }));
     }
 
-    /// When fallback begins, if no majority answers until then; `None`: one does, or this node may not hold the group now.
+    /// Start of fallback mode if no majority responds first. `None` if one responds or this node is
+    /// not eligible.
     fn begins_at(&self) -> Option<BootInstant> {
         let Circumstances { may, lease, unanswered_since, was_answered } = self.circumstances;
         let wait = if was_answered { self.times.silence } else { self.times.silence_at_first };
         unanswered_since.filter(|_| may.is_some() && lease == LeaseSide::Free).map(|since| since + wait)
     }
 
-    /// When to look for the VIP, if the fallback holder that was just heard says nothing more (RFC 9568 §6.1: `Active_Down_Interval`).
+    /// Time to probe if the holder that just advertised goes silent (`Active_Down_Interval`, RFC
+    /// 9568 §6.1).
     fn after_the_holder(&self, now: BootInstant) -> BootInstant {
         (now + self.times.master_down + self.skew()).max(self.not_before)
     }
@@ -325,7 +331,8 @@ impl Fallback {
         self.candidates.iter().position(|candidate| *candidate == node).unwrap_or(self.candidates.len())
     }
 
-    /// How many directors go first: those that are better in the order. Who is not well lets all go first that may be.
+    /// Number of directors that go first: the better-ranked ones, plus all candidates if this node
+    /// is degraded.
     fn directors_before(&self) -> u32 {
         let is_well = self.circumstances.may == Some(Fitness::WELL);
         let before = self.rank(self.me) + if is_well { 0 } else { self.candidates.len() };

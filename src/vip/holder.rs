@@ -1,4 +1,5 @@
-//! The holder: the state machine that asks for the lease of one group, counts the grants, holds the VIP, and removes it in time.
+//! The holder state machine: requests one group's lease, counts grants, and removes the VIP before
+//! the lease expires.
 
 pub use super::holder_state::{HolderEffect, HolderEvent, HolderState, LeaseTiming};
 use super::{
@@ -23,13 +24,14 @@ mod switchover;
 
 pub use switchover::OFFERS_WITHIN_TTLS;
 
-/// After the kernel has refused the VIP, the holder does not ask for so many ttl.
+/// Backoff after the kernel rejects the VIP, in ttls.
 const BACK_OFF_TTLS: u32 = 10;
 
 /// The holder of one group on one node.
 ///
-/// Its first effect is always [`HolderEffect::Remove`], and it sends nothing before that is confirmed: an earlier guard of this node may have left
-/// the VIP behind, and this one's messages could release the promise that covered it.
+/// Its first effect is always [`HolderEffect::Remove`], and it sends nothing until that is
+/// confirmed. A previous guard may have left the VIP behind, and this guard's messages could
+/// release the promise that covered it.
 #[derive(Clone, Debug)]
 pub struct Holder {
     group: VipName,
@@ -40,68 +42,71 @@ pub struct Holder {
     rank: CandidateRank,
     ready: bool,
     fitness: Fitness,
-    /// When the last round was asked, if it was lost for want of answers, as far as it seemed.
+    /// Send time of the last round if it was lost, possibly for lack of responses.
     silent_since: Option<BootInstant>,
-    /// See [`Holder::is_elsewhere`].
+    /// See [`Holder::is_held_elsewhere`].
     elsewhere: bool,
-    /// See [`HolderEvent::Inherits`].
+    /// See [`HolderEvent::AwaitsTransfer`].
     inherits: bool,
     addresses: addresses::Addresses,
-    /// A holder asks as soon as it may, because an address that it lacks may be free.
+    /// Renew as early as allowed, because a missing address may now be free.
     asks_soon: bool,
     answers: fitness::Answers,
     silence: silence::Silence,
-    /// See [`HolderEvent::SwitchOver`].
+    /// The pending [`HolderEvent::SwitchOver`].
     chosen: Option<switchover::Chosen>,
-    /// Until then it offers itself to no holder that is less fit, unless an administrator wants it to, or that one is worse than it was when it was chosen.
+    /// Set after a switchover to a less fit director: its deadline and that director's fitness.
+    /// Until then this node offers to take the group back only on another switchover, or if that
+    /// fitness drops further.
     yields: Option<(BootInstant, Fitness)>,
     retiring: bool,
     rounds: Rounds,
     epoch: u64,
-    /// The voters have not stored a new epoch until a round after this one is won. Bundled renewals
-    /// carry no epoch, so the holder asks by itself until then.
+    /// Voters learn a new epoch only once a round after this one is won. Batched renewals carry no
+    /// epoch, so the holder renews on its own until then.
     epoch_unknown_until: Option<Round>,
     phase: HolderPhase,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum HolderPhase {
-    /// The guard has just started, and the VIP is not removed yet.
+    /// The guard just started and has not removed the VIP yet.
     New,
-    /// It does not want the group.
+    /// Not eligible for the group.
     Idle,
-    /// It wants the group, and asks at that time.
+    /// Eligible; sends a request at `retry_at`.
     Waiting { retry_at: BootInstant },
-    /// It has asked, and waits for the answers to the newest open round.
+    /// Waiting for responses to the newest open round.
     Asking,
-    /// It holds the group.
     Holding { until: BootInstant, epoch: u64 },
-    /// The driver carries out [`HolderEffect::Remove`] or [`HolderEffect::HandOver`].
+    /// Waiting for the driver to complete [`HolderEffect::Remove`] or [`HolderEffect::HandOver`].
     Removing { successor: Successor },
-    /// It has let go for good.
+    /// Released permanently.
     Retired,
 }
 
-/// Who is told that the holder has let go.
+/// Recipients of `HandOver` after a release.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Successor {
-    /// Nobody: the lease has run out, or others hold already.
+    /// None: the lease expired, or another node already holds it.
     Nobody,
     /// All other candidates.
     Any,
-    /// All other candidates; this one is to ask first.
+    /// All other candidates; the named one requests first.
     First(NodeId),
 }
 
 impl Holder {
-    /// A holder that has just started. `first_round` must be greater than any round of an earlier guard of this node: take the Unix time in
-    /// microseconds. If that clock has gone back, voters refuse the round and name theirs, and the holder leaps beyond it. No other life of this node's
-    /// holder may have had the number `life`.
+    /// Creates a holder.
+    ///
+    /// `first_round` must exceed every round of this node's previous guards: use the Unix time in
+    /// microseconds. If that clock went back, voters refuse the round and the holder skips past
+    /// theirs. `incarnation` must be unique among this node's holders.
     pub fn new(me: NodeId, group: VipName, timing: LeaseTiming, first_round: Round, life: Life) -> Self {
         Self::with_toggles(me, group, timing, first_round, life, RuleToggles::ON)
     }
 
-    /// For the simulation: a holder that may lack a rule.
+    /// Creates a holder with some safety rules disabled, for the simulation.
     #[doc(hidden)]
     pub fn with_toggles(
         me: NodeId,
@@ -137,18 +142,18 @@ impl Holder {
         }
     }
 
-    /// For the simulation: asks with another ttl from now on.
+    /// Changes the ttl of future requests, for the simulation.
     #[doc(hidden)]
     pub fn set_timing(&mut self, timing: LeaseTiming) {
         self.timing = timing;
     }
 
-    /// How long before the end of its lease it lets go: what the removal may take.
+    /// Sets how long before lease expiry the removal starts.
     pub fn keep_free(&mut self, reserve: Duration) {
         self.timing.removal = reserve;
     }
 
-    /// Takes one event and returns what to do, in order. `now` never goes back.
+    /// Handles one event and returns its effects in order. `now` must be monotonic.
     pub fn step(&mut self, event: HolderEvent, now: BootInstant) -> Vec<HolderEffect> {
         let mut effects = Vec::new();
         self.remove_in_time(now, &mut effects);
@@ -157,7 +162,7 @@ impl Holder {
         effects
     }
 
-    /// When [`HolderEvent::Tick`] is due. `None`: not before another event.
+    /// Time of the next [`HolderEvent::Tick`], if one is needed.
     pub fn deadline(&self) -> Option<BootInstant> {
         match self.phase {
             HolderPhase::New => Some(BootInstant::default()),
@@ -168,7 +173,6 @@ impl Holder {
         }
     }
 
-    /// The present state.
     pub fn state(&self) -> HolderState {
         match self.phase {
             HolderPhase::Idle => HolderState::Idle,
@@ -179,13 +183,13 @@ impl Holder {
         }
     }
 
-    /// Removes the VIP if the lease is over, or nearly. It comes before the event itself.
+    /// Removes the VIP if the lease has expired or is about to. Runs before every event.
     fn remove_in_time(&mut self, now: BootInstant, effects: &mut Vec<HolderEffect>) {
         match self.phase {
             HolderPhase::New => self.remove("guard started", Successor::Nobody, effects),
             HolderPhase::Holding { until, .. } if now >= until.saturating_sub(self.timing.removal) => {
                 self.silent_since = Some(self.rounds.asked_at());
-                self.remove("lease ran out without a renewal", Successor::Nobody, effects);
+                self.remove("lease expired without renewal", Successor::Nobody, effects);
             }
             HolderPhase::Holding { .. }
             | HolderPhase::Idle
@@ -211,7 +215,7 @@ impl Holder {
             HolderEvent::InstallFailed => self.install_failed(now, effects),
             HolderEvent::Removed => self.removed(now, effects),
             HolderEvent::SwitchOver(to) => {
-                // The successor counts on from the epoch that the voters have.
+                // Voters must have this epoch before the successor increments it.
                 self.asks_soon |= self.epoch_unknown_until.is_some() && matches!(self.phase, HolderPhase::Holding { .. });
                 self.choose(to, now, effects);
             }
@@ -222,7 +226,7 @@ impl Holder {
         }
     }
 
-    /// Moves to the phase that follows from what the holder knows and from `now`.
+    /// Makes the transition that follows from the current inputs and `now`.
     fn pursue(&mut self, now: BootInstant, effects: &mut Vec<HolderEffect>) {
         if let Some(reason) = self.unwanted(now) {
             self.silence.rests();
@@ -248,17 +252,17 @@ impl Holder {
 
     fn unwanted(&self, now: BootInstant) -> Option<&'static str> {
         if self.retiring {
-            Some("retiring")
+            Some("shutting down or group removed")
         } else if self.addresses.are_elsewhere() {
-            Some("another group has its addresses")
+            Some("its addresses moved to another VIP group")
         } else if !self.rank.has_me() {
-            Some("no candidate any more")
+            Some("this node is no longer a candidate")
         } else if !self.ready {
-            Some("rules are not in the kernel")
+            Some("this node is not ready to forward")
         } else if self.fitness == Fitness::NONE {
-            Some("not fit to hold it")
+            Some("this node is unfit")
         } else {
-            self.membership.at(now).is_none().then_some("membership is not known")
+            self.membership.at(now).is_none().then_some("Raft membership is unknown")
         }
     }
 
@@ -278,8 +282,10 @@ impl Holder {
         if self.retiring { HolderPhase::Retired } else { HolderPhase::Idle }
     }
 
-    /// Asks every voter. `now` was read before the first ask is sent. Whom no majority has answered only questions: it would take promises of the voters that
-    /// it hears, and keep the group from who hears a majority.
+    /// Sends a request to every voter. `now` must be read before sending.
+    ///
+    /// After a round that no majority answered, this is a pre-vote. A real request would collect
+    /// promises from the reachable minority and block a candidate that can reach a majority.
     fn ask(&mut self, now: BootInstant, effects: &mut Vec<HolderEffect>) {
         let Some(membership) = self.membership.at(now) else { return };
         self.asks_soon = false;
@@ -318,8 +324,8 @@ impl Holder {
         self.rounds.asked_at() + pause
     }
 
-    /// When to give the newest round up, if it is still pending: when a majority can be free without the voters that have not answered, and at the
-    /// latest after the time between two renewals.
+    /// Timeout of the newest round: when a majority can be free without the silent voters, and at
+    /// most one renewal interval.
     fn round_ends(&self) -> BootInstant {
         let asked_at = self.rounds.asked_at();
         let without_the_silent = self.rounds.newest().and_then(|tally| tally.free_at(asked_at, |_| None));
@@ -329,7 +335,7 @@ impl Holder {
     fn install_failed(&mut self, now: BootInstant, effects: &mut Vec<HolderEffect>) {
         if matches!(self.phase, HolderPhase::Holding { .. }) {
             self.rank.back_off(now + self.timing.ttl * BACK_OFF_TTLS);
-            self.remove("kernel would not take the VIP", Successor::Any, effects);
+            self.remove("the kernel rejected the VIP", Successor::Any, effects);
         }
     }
 
@@ -354,7 +360,8 @@ impl Holder {
         }
     }
 
-    /// Releases the lease and hands over. Call it only when the VIP is off the interface, or the fence stops it.
+    /// Releases the lease and notifies the other candidates. The VIP must already be removed or
+    /// fenced.
     fn let_go(&mut self, successor: Successor, effects: &mut Vec<HolderEffect>) {
         self.release(true, effects);
         let first = match successor {
@@ -367,7 +374,8 @@ impl Holder {
         }
     }
 
-    /// Declares every round so far dead and sends `Release`: to all voters of the open rounds, or to those that may have made a promise.
+    /// Invalidates all rounds so far and sends `Release`, either to all voters of the open rounds
+    /// or only to those that may have promised.
     fn release(&mut self, to_all: bool, effects: &mut Vec<HolderEffect>) {
         let voters = if to_all { self.rounds.voters() } else { self.rounds.possible_promisers() };
         for to in voters {
@@ -379,7 +387,7 @@ impl Holder {
         }
     }
 
-    /// Does what holder rule 5 of docs/lease.md forbids. Only the simulation lets it.
+    /// Deliberately breaks holder rule 5 (docs/internals/lease.md). Enabled only by the simulation.
     fn release_failed_renewal(&mut self, effects: &mut Vec<HolderEffect>) {
         let failed = self.rounds.newest().is_some_and(|tally| self.outcome(tally) != RoundResult::Won);
         if failed && !self.toggles.no_release_while_holding {

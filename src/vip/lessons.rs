@@ -1,15 +1,17 @@
-//! What refusals teach a holder: that its membership is old, or its round. One voter's word is not enough, because a voter may lie.
+//! Hints in refusals that the holder's membership or round is outdated. A single voter is not
+//! trusted, because it may lie.
 
 use super::message::{LeaseMembership, Round};
 use crate::model::NodeId;
 use std::collections::BTreeMap;
 
-/// Rounds end here. They are numbered by the Unix time in microseconds, and a holder that catches up adds little to that.
+/// Highest round. Rounds start at the Unix time in microseconds, and catching up adds little.
 pub(super) const LAST_ROUND: Round = 1 << 60;
-/// No clock gives a later round: it is of the year 2255. What only one voter says is believed up to here, so that one that lies cannot use the rounds up.
+/// No real clock gives a higher round (year 2255). A single voter's hint is accepted only below
+/// this, so that it cannot exhaust the rounds.
 const LAST_OF_A_CLOCK: Round = 1 << 53;
 
-/// The refusals of one round that teach something, by voter.
+/// The hints received in one round, by voter.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Lessons {
     memberships: BTreeMap<NodeId, LeaseMembership>,
@@ -17,20 +19,21 @@ pub(super) struct Lessons {
 }
 
 impl Lessons {
-    /// A voter names a membership that is newer than the asker's.
+    /// Records a voter's newer membership.
     pub fn membership(&mut self, by: NodeId, membership: LeaseMembership) {
         self.memberships.insert(by, membership);
     }
 
-    /// A voter names the last round that it has seen of the asker.
+    /// Records the last round that a voter has seen from this node.
     pub fn round(&mut self, by: NodeId, last: Round) {
         if last < LAST_ROUND {
             self.rounds.insert(by, last);
         }
     }
 
-    /// The newest membership that `voices` voters have named alike. Alike in its voters, too: with the id of a real entry and other voters, the holder would
-    /// tell honest voters that it counts with an entry, and count without it.
+    /// The newest membership that `min_voters` voters reported with the same id and voter sets.
+    /// Comparing ids alone would let a liar pair a real id with its own voter sets, which honest
+    /// voters could not detect.
     pub fn newer_membership(&self, voices: usize) -> Option<&LeaseMembership> {
         let named_alike = |membership: &&LeaseMembership| {
             let alike = |other: &&LeaseMembership| other.id == membership.id && other.voters == membership.voters;
@@ -39,14 +42,14 @@ impl Lessons {
         self.memberships.values().filter(named_alike).max_by_key(|membership| membership.id)
     }
 
-    /// The greatest round such that `voices` voters have named that one or a greater one.
+    /// The highest round that at least `min_voters` voters have seen.
     pub fn last_round(&self, voices: usize) -> Option<Round> {
         let mut named: Vec<Round> = self.rounds.values().copied().collect();
         named.sort_unstable_by_key(|round| std::cmp::Reverse(*round));
         named.get(voices.checked_sub(1)?).copied()
     }
 
-    /// The greatest round that any voter has named and a clock can give.
+    /// The highest round reported by any voter that a real clock could give.
     pub fn likely_round(&self) -> Option<Round> {
         self.rounds.values().copied().filter(|last| *last < LAST_OF_A_CLOCK).max()
     }
@@ -62,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn one_voters_word_teaches_nothing_where_two_are_wanted() {
+    fn one_voter_is_not_enough_when_two_are_required() {
         let mut lessons = Lessons::default();
         lessons.membership(NodeId(1), named(u64::MAX));
         lessons.membership(NodeId(1), named(7));
@@ -72,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn a_liar_makes_no_round_greater_than_an_honest_voter_does() {
+    fn liar_cannot_raise_the_round() {
         let mut lessons = Lessons::default();
         for (voter, last) in [(1, LAST_ROUND - 1), (2, 6), (3, 5)] {
             lessons.round(NodeId(voter), last);
@@ -81,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn a_membership_is_what_two_voters_name_alike() {
+    fn membership_needs_two_identical_reports() {
         let mut lessons = Lessons::default();
         lessons.membership(NodeId(1), named(u64::MAX));
         lessons.membership(NodeId(2), named(6));
@@ -92,13 +95,13 @@ mod tests {
     }
 
     #[test]
-    fn rounds_that_no_clock_gives_are_not_heard() {
+    fn impossible_rounds_are_ignored() {
         let mut lessons = Lessons::default();
         lessons.round(NodeId(1), u64::MAX);
         lessons.round(NodeId(2), LAST_ROUND);
         assert_eq!(lessons.last_round(1), None);
         lessons.round(NodeId(1), LAST_ROUND - 1);
-        assert_eq!((lessons.last_round(1), lessons.likely_round()), (Some(LAST_ROUND - 1), None), "not from one voter");
+        assert_eq!((lessons.last_round(1), lessons.likely_round()), (Some(LAST_ROUND - 1), None), "implausible from a single voter");
         lessons.round(NodeId(2), 900);
         assert_eq!(lessons.likely_round(), Some(900));
     }

@@ -1,4 +1,5 @@
-//! The VIP lease: the voter and the holder as pure state machines, and the messages between guards (docs/lease.md).
+//! The VIP lease: pure voter and holder state machines, and the messages between guards. See
+//! docs/internals/lease.md.
 
 pub mod bundle;
 mod candidate_rank;
@@ -20,20 +21,21 @@ pub use voter::{Voter, VoterEffect, VoterEvent};
 
 use std::time::Duration;
 
-/// The ε of docs/lease.md, "What is assumed": 2%, twice the drift that clocks may show against each other.
+/// Clock drift margin ε: twice the 1% by which two clocks are assumed to differ in rate.
 pub const EPSILON_PERCENT: u32 = 2;
 
-/// `ttl·(1+ε)`: how long a voter keeps a promise, counted from the time after it granted.
+/// Returns `ttl·(1+ε)`, the time a voter keeps a promise, counted from after the grant.
 pub fn promised(ttl: Duration) -> Duration {
     ttl + ttl * EPSILON_PERCENT / 100
 }
 
-/// `ttl·(1−ε)`: how long a holder counts on a lease, counted from the time before it asked.
+/// Returns `ttl·(1−ε)`, the time a holder relies on a lease, counted from before the request.
 pub fn held(ttl: Duration) -> Duration {
     ttl - ttl * EPSILON_PERCENT / 100
 }
 
-/// Whether `granted` holds for a majority of every voter set: two while a membership is joint. Without any set there is no majority.
+/// Returns true if `granted` holds for a majority of every voter set (two during joint consensus).
+/// False if there are no sets.
 pub fn majority_of_each<'a, T: Ord + 'a>(sets: &'a [std::collections::BTreeSet<T>], granted: impl Fn(&T) -> bool) -> bool {
     !sets.is_empty() && sets.iter().all(|set| set.iter().filter(|node| granted(node)).count() * 2 > set.len())
 }

@@ -1,53 +1,54 @@
-//! A toggle for each rule of the lease. The simulation turns rules off to show that it finds the violation; the product has all of them on.
+//! Switches for the lease's safety rules. The simulation disables each one to prove that it detects
+//! the resulting violation. Production code enables all of them.
 
 use std::time::Duration;
 
-/// One toggle for each rule of docs/lease.md that the voter or the holder keeps.
+/// One switch per voter or holder rule in docs/internals/lease.md.
 #[doc(hidden)]
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RuleToggles {
-    /// Voter 6: a renewal with a shorter ttl does not shrink a promise.
+    /// Voter 6: a renewal with a shorter ttl does not shorten a promise.
     pub max_of_until: bool,
     /// Voter 3: a round is granted at most once, and in order.
     pub old_rounds: bool,
-    /// Voter 5: an ask with an older membership is refused.
+    /// Voter 5: a request with an older membership is refused.
     pub refuse_older_membership: bool,
-    /// Voter 1: a voter grants nothing for a while after its start.
+    /// Voter 1: a voter grants nothing for one promise duration after it starts.
     pub quiet_after_restart: bool,
-    /// Holder 1: a lease counts from before it was asked for.
+    /// Holder 1: a lease counts from before the request was sent.
     pub count_from_t0: bool,
-    /// Holder 1: only answers of voters that were asked count.
+    /// Holder 1: only responses from the round's voters count.
     pub only_the_asked: bool,
-    /// Holder 7: a refusal teaches only what two voters say, and memberships only as they say them alike.
+    /// Holder 7: a hint in a refusal needs two voters that agree.
     pub two_voices: bool,
-    /// Holder 8: until the worker tells an adopted membership, the told one counts as well.
+    /// Holder 8: the worker's membership also counts until the worker confirms an adopted one.
     pub told_and_adopted: bool,
-    /// Holder 1: while the membership is joint, both majorities count.
+    /// Holder 1: joint consensus needs both majorities.
     pub both_majorities: bool,
-    /// Voter 7, holder 1: what another life of a holder asked and released is not this one's.
+    /// Voter 7, holder 1: requests and releases apply only to their own incarnation.
     pub own_life: bool,
-    /// Voter 6: an address is promised to one node, whatever its groups are called.
+    /// Voter 6: an address is promised to one node, regardless of group names.
     pub by_address: bool,
-    /// Holder 2: the reserve is what removals take.
+    /// Holder 2: the removal reserve follows the measured removal time.
     pub learned_reserve: bool,
-    /// Holder 4: a released round, and every earlier one, is dead.
+    /// Holder 4: a release closes its round and all earlier ones.
     pub dead_rounds: bool,
     /// Holder 3: the VIP is removed before the promise is released.
     pub removal_before_release: bool,
-    /// Holder 3: where the VIP stays for a moment, the fence is closed before the promise is released.
+    /// Holder 3: in a graceful handover, the fence closes before the promise is released.
     pub fence_before_release: bool,
-    /// Holder 3: a guard that starts removes the VIP before it sends anything.
+    /// Holder 3: a starting guard removes the VIP before it sends anything.
     pub removal_at_start: bool,
     /// Holder 5: a failed renewal releases nothing.
     pub no_release_while_holding: bool,
-    /// Voter 8: a bundle is renewed only if it is all that the voter has promised to the asker.
+    /// Voter 8: a batch is renewed only if it matches all promises to the sender.
     pub whole_bundle: bool,
-    /// Voter and holder: ε, the margin for clocks that drift.
+    /// Voter and holder: the clock drift margin ε.
     pub drift_margin: bool,
 }
 
 impl RuleToggles {
-    /// All rules, as docs/lease.md has them.
+    /// All rules enabled.
     pub const ON: Self = Self {
         max_of_until: true,
         old_rounds: true,

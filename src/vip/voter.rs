@@ -1,5 +1,5 @@
-//! The voter: the state machine that grants leases. It has at most one promise for a group, and promises an address to one node only, and keeps that until it
-//! has run out or is released.
+//! The voter state machine, which grants leases. It promises each group and each address to at most
+//! one node, until the promise expires or is released.
 
 use super::{
     lessons::LAST_ROUND,
@@ -23,46 +23,43 @@ mod ask;
 mod bundle;
 mod promises;
 
-/// For so many of the longest ttl after a change of the rules, what nodes hold under the former ones goes on, so that nothing moves that need not.
+/// Length of the transition after a configuration change, in promise durations. Leases from the old
+/// configuration stay renewable during it, so that VIPs do not move needlessly.
 const TRANSITION_TTLS: u32 = 8;
 
-/// How long that is, for leases of `ttl` at most.
+/// The transition time for a maximum lease of `ttl`.
 pub fn transition(ttl: Duration) -> Duration {
     promised(ttl) * TRANSITION_TTLS
 }
 
-/// What a voter is told.
+/// An input of the voter.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum VoterEvent {
-    /// The worker tells the effective membership of the log. It may go back when the log is truncated.
+    /// The effective Raft membership, from the worker. It can go back when the log is truncated.
     Membership(LeaseMembership),
-    /// The worker tells the candidates of each group.
+    /// The candidates of each group, from the worker.
     Candidates(BTreeMap<VipName, Vec<NodeId>>),
-    /// A message of a guard has arrived.
+    /// A message from a guard.
     Heard {
-        /// The node of that guard.
         from: NodeId,
-        /// The message.
         message: LeaseMessage,
     },
 }
 
-/// What a voter wants done.
+/// An action for the driver.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum VoterEffect {
-    /// Send a datagram. `to` may be this node itself: the driver passes it to this node's holder.
+    /// Send a message. If `to` is this node, the driver passes it to the local holder.
     Send {
-        /// The receiver.
         to: NodeId,
-        /// The message.
         message: LeaseMessage,
     },
 }
 
-/// The voter of one node, for all groups. It needs no timer: what depends on time is computed when an ask arrives.
+/// One node's voter for all groups. It needs no timer: expiry is evaluated when a request arrives.
 ///
-/// Its state is bounded by the rules: one record for each group that has candidates, with one round for each candidate. A group or candidate that
-/// the rules no longer name is forgotten when its promise has run out.
+/// The configuration bounds its state to one record per group and one round per candidate. A group
+/// or candidate that is no longer configured is dropped once its promise expires.
 #[derive(Clone, Debug)]
 pub struct Voter {
     me: NodeId,
@@ -70,7 +67,7 @@ pub struct Voter {
     started: BootInstant,
     membership: Option<LeaseMembership>,
     candidates: Option<BTreeMap<VipName, Vec<NodeId>>>,
-    /// When the candidates last changed.
+    /// Time of the last change of candidates.
     rules_since: BootInstant,
     promises: Promises,
     clock_is_fast: bool,
@@ -78,12 +75,12 @@ pub struct Voter {
 }
 
 impl Voter {
-    /// A voter that has just started. It grants nothing until every promise that it may have made before `started` has run out.
+    /// Creates a voter. It grants nothing until any promise made before `started` has expired.
     pub fn new(me: NodeId, ttl_max: Duration, started: BootInstant) -> Self {
         Self::with_toggles(me, ttl_max, started, RuleToggles::ON)
     }
 
-    /// For the simulation: a voter that may lack a rule.
+    /// Creates a voter with some safety rules disabled, for the simulation.
     #[doc(hidden)]
     pub fn with_toggles(me: NodeId, ttl_max: Duration, started: BootInstant, toggles: RuleToggles) -> Self {
         Self {
@@ -99,7 +96,7 @@ impl Voter {
         }
     }
 
-    /// Takes one event and returns what to answer. `now` never goes back.
+    /// Handles one event and returns the response, if any. `now` must be monotonic.
     pub fn step(&mut self, event: VoterEvent, now: BootInstant) -> Option<VoterEffect> {
         match event {
             VoterEvent::Membership(membership) => self.membership = Some(membership),
@@ -109,22 +106,22 @@ impl Voter {
         None
     }
 
-    /// Whether other voters' clocks show that this one's runs too fast: it grants nothing then, because its promises would end too early.
+    /// Set this while the local clock runs fast compared with other voters. The voter then grants
+    /// nothing, because its promises would expire early.
     pub fn set_clock_is_fast(&mut self, clock_is_fast: bool) {
         self.clock_is_fast = clock_is_fast;
     }
 
-    /// The last promise for a group: the holder, and until when. It may have run out.
+    /// The holder and expiry of a group's last promise, which may have expired.
     pub fn promise(&self, group: &VipName) -> Option<(NodeId, BootInstant)> {
         self.promises.of(group)
     }
 
-    /// The membership that the worker has told since the start.
+    /// The membership last reported by the worker.
     pub fn membership(&self) -> Option<&LeaseMembership> {
         self.membership.as_ref()
     }
 
-    /// The node that this voter belongs to.
     pub fn me(&self) -> NodeId {
         self.me
     }
@@ -151,7 +148,7 @@ impl Voter {
                 self.promises.release(&group, from, (round, life), self.toggles, now);
                 None
             }
-            // These are for the holder.
+            // Handled by the holder.
             LeaseMessage::Grant { .. }
             | LeaseMessage::Renewed { .. }
             | LeaseMessage::NotRenewed { .. }
@@ -173,8 +170,8 @@ impl Voter {
         }
     }
 
-    /// Promises, and returns which addresses not; or returns why not. Makes no record for a node that is no candidate, so that its asking does not make the
-    /// state grow.
+    /// Makes a promise and returns the withheld addresses, or returns the refusal. Keeps no record
+    /// of non-candidates, so their requests cannot grow the state.
     fn decide(&mut self, group: &VipName, asked: &ReceivedAsk, now: BootInstant) -> Result<BTreeSet<IpAddr>, RefusalReason> {
         if let Some(remaining) = self.quiet(now) {
             return Err(RefusalReason::Quiet { remaining });
@@ -183,7 +180,7 @@ impl Voter {
             return Err(RefusalReason::Quiet { remaining: self.ttl_max });
         }
         let (Some(own), Some(candidates)) = (&self.membership, &self.candidates) else {
-            // It is not known when the worker will tell them. The candidates ask again in the meantime.
+            // It is unknown when the worker will report them. Candidates keep retrying.
             return Err(RefusalReason::Quiet { remaining: self.ttl_max });
         };
         let in_transition = now < self.rules_since + transition(self.ttl_max);
@@ -205,7 +202,8 @@ impl Voter {
         self.promises.make(group, asked, in_transition, self.toggles, now)
     }
 
-    /// For how long this voter grants nothing because it may have forgotten a promise; `None` when that time is over.
+    /// Remaining quiet period after startup, during which a forgotten promise may still be in
+    /// force.
     fn quiet(&self, now: BootInstant) -> Option<Duration> {
         let over = self.started + self.toggles.promised(self.ttl_max);
         (now < over && self.toggles.quiet_after_restart).then(|| over - now)

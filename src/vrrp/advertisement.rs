@@ -1,27 +1,26 @@
-//! What a VRRP advertisement says, apart from its bytes.
+//! The content of a VRRP advertisement, independent of its encoding.
 
 pub use crate::model::vrrp::OWNER;
 use std::{fmt, net::IpAddr, time::Duration};
 
-/// The priority by which a Master says that it gives the addresses up (RFC 9568 §5.2.4).
+/// The priority with which a Master resigns (RFC 9568 §5.2.4).
 pub const RESIGNS: u8 = 0;
 
-/// What the Master of a virtual router says again and again (RFC 9568 §5.2).
+/// A Master's periodic advertisement (RFC 9568 §5.2).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Advertisement {
-    /// The version in which it is written.
     pub version: VrrpVersion,
-    /// The virtual router id, 1 to 255. It is unique on one network and for one address family.
+    /// Virtual router id, 1 to 255. Unique per network and address family.
     pub vrid: u8,
-    /// 1 to 254, [`OWNER`] or [`RESIGNS`].
+    /// 1 to 254, [`OWNER`] or [`RESIGN_PRIORITY`].
     pub priority: u8,
-    /// The time between two advertisements of this Master.
+    /// This Master's advertisement interval.
     pub interval: Duration,
     /// The virtual addresses, all of one family.
     pub addresses: Vec<IpAddr>,
 }
 
-/// The version of the protocol. Routers of different versions do not understand each other.
+/// Protocol version. Different versions do not interoperate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum VrrpVersion {
     /// RFC 3768: IPv4 only, intervals of whole seconds.
@@ -30,12 +29,12 @@ pub enum VrrpVersion {
     V3,
 }
 
-/// How an advertisement of version 2 is authenticated.
+/// Authentication of a version 2 advertisement.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Authentication {
-    /// Not at all, as RFC 3768 §5.3.6 has it.
+    /// No authentication (RFC 3768 §5.3.6).
     None,
-    /// By a password that everybody on the network can read (RFC 2338 §5.3.6; `auth_type PASS` of keepalived.conf(5)).
+    /// A cleartext password (RFC 2338 §5.3.6; keepalived's `auth_type PASS`).
     SimpleText(Password),
 }
 
@@ -44,7 +43,7 @@ pub enum Authentication {
 pub struct Password(pub [u8; 8]);
 
 impl Password {
-    /// The first eight bytes of `text`, filled up with zeros, as keepalived takes `auth_pass`.
+    /// Truncates or zero-pads `text` to eight bytes, as keepalived does with `auth_pass`.
     pub fn of_text(text: &str) -> Self {
         let mut bytes = [0; 8];
         bytes.iter_mut().zip(text.bytes()).for_each(|(byte, of_text)| *byte = of_text);

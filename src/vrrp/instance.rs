@@ -1,4 +1,4 @@
-//! What the configuration of a VIP group makes of its virtual router.
+//! Derives a virtual router's settings from a VIP group's configuration.
 
 use super::{
     advertisement::{Authentication, Password, VrrpVersion},
@@ -8,7 +8,7 @@ use super::{
 use crate::model::{VipGroup, VrrpChecksum, VrrpInstance, VrrpProtocol};
 use std::net::IpAddr;
 
-/// The settings of the virtual router that advertises these addresses, with the priority 100.
+/// Router settings for these addresses, with the default priority of 100.
 pub fn router_settings(instance: &VrrpInstance, addresses: Vec<IpAddr>) -> Result<RouterSettings, SettingsError> {
     let VrrpInstance { vrid, protocol, interval, preempt, preempt_delay, .. } = instance;
     RouterSettings::new(version(protocol), *vrid, addresses)?
@@ -17,7 +17,6 @@ pub fn router_settings(instance: &VrrpInstance, addresses: Vec<IpAddr>) -> Resul
         .with_preempt_delay(*preempt_delay)
 }
 
-/// The version that a virtual router speaks.
 pub fn version(protocol: &VrrpProtocol) -> VrrpVersion {
     match protocol {
         VrrpProtocol::V2 { password: None } => VrrpVersion::V2(Authentication::None),
@@ -26,7 +25,8 @@ pub fn version(protocol: &VrrpProtocol) -> VrrpVersion {
     }
 }
 
-/// The addresses that a group's advertisements have. The others move with them, as `virtual_ipaddress_excluded` of keepalived.conf(5) does.
+/// The addresses listed in a group's advertisements. Its other addresses move with them, like
+/// keepalived's `virtual_ipaddress_excluded`.
 pub fn advertised(group: &VipGroup) -> Vec<IpAddr> {
     let Some(instance) = &group.vrrp else { return Vec::new() };
     let of_group = group.addresses.iter().copied();
@@ -34,7 +34,7 @@ pub fn advertised(group: &VipGroup) -> Vec<IpAddr> {
     instance.link_local.map(IpAddr::V6).into_iter().chain(of_group).collect()
 }
 
-/// What the checksums of its own advertisements cover.
+/// The checksum form for sent advertisements.
 pub fn checksum_form(protocol: &VrrpProtocol) -> ChecksumForm {
     match protocol {
         VrrpProtocol::V3 { checksum: VrrpChecksum::PseudoHeader } => ChecksumForm::PseudoHeader,
@@ -42,12 +42,12 @@ pub fn checksum_form(protocol: &VrrpProtocol) -> ChecksumForm {
     }
 }
 
-/// Where advertisements from `source` go: to the routers that are named, otherwise to all of the network.
+/// Destinations of advertisements from `source`: the unicast peers, or else the multicast group.
 pub fn destinations(instance: &VrrpInstance, source: IpAddr) -> Vec<IpAddr> {
     let all = match source {
         IpAddr::V4(_) => IpAddr::V4(MULTICAST_V4),
         IpAddr::V6(_) => IpAddr::V6(MULTICAST_V6),
     };
-    // The file is the same for all directors, so that it may name this one.
+    // All directors share the cluster file, so the peers may include this one.
     if instance.peers.is_empty() { vec![all] } else { instance.peers.iter().copied().filter(|peer| *peer != source).collect() }
 }

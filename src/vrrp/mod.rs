@@ -1,11 +1,13 @@
-//! VRRP, by which keepalived's routers agree on who has an address: the messages and one virtual router as a pure state machine.
+//! VRRP, interoperable with keepalived: the wire format and a pure virtual router state machine.
 //!
-//! A driver owns the socket, the clock and the addresses. It gives each IP packet of [`PROTOCOL`] to [`decode`], the result as
-//! [`RouterEvent::Heard`] to the [`Router`] of that virtual router id, and does what [`Router::step`] returns, in that order.
+//! A driver owns the socket, the clock and the addresses. It passes each packet of [`PROTOCOL`] to
+//! [`decode`], feeds the result to the [`Router`] with that VRID, and applies the effects of
+//! [`Router::step`] in order.
 //!
-//! Both versions are here: 2 (RFC 3768, with the passwords of RFC 2338) and 3 (RFC 9568, which replaced RFC 5798). Either may be signed: the driver
-//! asks [`flaw`] before it tells the [`Router`], and sends what [`sign`] returns behind the message.
-//! `AH` authentication is not. The virtual MAC address is the business of who puts the addresses on.
+//! Versions 2 (RFC 3768, with the passwords of RFC 2338) and 3 (RFC 9568, replacing RFC 5798) are
+//! supported; `AH` authentication is not. Either version can be signed: the driver calls [`verify`]
+//! on received messages and appends the result of [`sign`] to sent ones. Virtual MAC addresses are
+//! handled where addresses are installed. See docs/internals/vrrp.md.
 
 mod advertisement;
 mod instance;

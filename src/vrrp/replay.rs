@@ -1,11 +1,12 @@
-//! The sequence numbers of signed advertisements, by which each of them counts once. Pure.
+//! Replay protection for signed advertisements, by sequence number.
 
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
-/// Of so many senders the last number is remembered. Only who has a key comes among them.
+/// Number of senders tracked. Only senders with a valid key are added.
 const MOST_SENDERS: usize = 32;
 
-/// Unix time in seconds (32 bits) and in 1/65536 of a second (16 bits), then a counter (16 bits). After the highest number comes 0, in 2106.
+/// Unix time in seconds (32 bits), 1/65536 seconds (16 bits) and a counter (16 bits). Wraps in
+/// 2106.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Sequence(u64);
 
@@ -15,7 +16,8 @@ impl Sequence {
         Self(unix.as_secs() << 32 | fraction << 16)
     }
 
-    /// The number after `last` at this time. It goes back only where a clock that was wrong has been set right: until then, others whose clocks count do not listen.
+    /// The number after `last`. It goes back only after a wrong clock is corrected, because
+    /// receivers that check the time would reject numbers from the wrong clock.
     pub(super) fn next(last: Option<Self>, unix: Duration, time_window: Option<Duration>) -> Self {
         let clock = Self::at(unix);
         let is_stranded = |last: &Self| time_window.is_some_and(|window| last.is_beyond(window, unix));
@@ -33,26 +35,27 @@ impl Sequence {
         self.0.to_be_bytes()
     }
 
-    /// Whether its time is further from the present than the window is long.
+    /// Returns true if the timestamp differs from `unix` by more than `window`.
     pub(super) fn is_beyond(self, window: Duration, unix: Duration) -> bool {
         let ahead = (self.0 >> 32).wrapping_sub(Self::at(unix).0 >> 32) & 0xffff_ffff;
         ahead.min((1_u64 << 32) - ahead) > window.as_secs()
     }
 
-    /// In the arithmetic of RFC 1982.
+    /// Serial number comparison (RFC 1982).
     fn is_after(self, other: Self) -> bool {
         (1..1_u64 << 63).contains(&self.0.wrapping_sub(other.0))
     }
 }
 
-/// The last number that was taken of each sender.
+/// The last accepted sequence number per sender.
 #[derive(Clone, Debug, Default)]
 pub struct ReplayMarks(BTreeMap<IpAddr, Sequence>);
 
 impl ReplayMarks {
-    /// Takes note of a number whose signature is right. Returns whether it is new.
+    /// Records the number of a correctly signed message. Returns false for a replay.
     pub(super) fn take(&mut self, sender: IpAddr, sequence: Sequence, window: Option<Duration>, unix: Duration) -> bool {
-        // What is beyond the window is refused by its time: a mark there only keeps out a sender whose clock was set right.
+        // Ignore a mark outside the window. The time check already rejects such messages, and the
+        // mark would only block a sender whose clock was corrected.
         let counts = |mark: &&Sequence| window.is_none_or(|window| !mark.is_beyond(window, unix));
         if self.0.get(&sender).filter(counts).is_some_and(|mark| !sequence.is_after(*mark)) {
             return false;
@@ -84,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_is_the_time_and_grows_where_the_clock_stands_still() {
+    fn sequence_follows_clock_and_always_increases() {
         let first = Sequence::next(None, Duration::from_millis(0x6800_0000 * 1000 + 500), WINDOW);
         assert_eq!(first.0, 0x6800_0000_8000_0000);
         let second = Sequence::next(Some(first), s(0x6800_0000), WINDOW);
@@ -93,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_clock_that_went_wrong_is_set_right_numbers_begin_anew_unless_clocks_do_not_count() {
+    fn sequence_restarts_after_clock_correction() {
         let wrong = Sequence::next(None, s(4600), WINDOW);
         assert_eq!(Sequence::next(Some(wrong), s(1000), WINDOW), Sequence::at(s(1000)));
         assert_eq!(Sequence::next(Some(wrong), s(4595), WINDOW).0, wrong.0 + 1);
@@ -101,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_counts_once_and_no_older_one_after_it() {
+    fn replayed_and_older_numbers_are_rejected() {
         for window in [WINDOW, None] {
             let mut marks = ReplayMarks::default();
             let taken = [10, 10, 9, 11].map(|at| marks.take(sender(1), Sequence::at(s(at)), window, s(11)));
@@ -111,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mark_of_a_clock_that_was_wrong_is_forgotten_unless_clocks_do_not_count() {
+    fn mark_outside_time_window_is_ignored() {
         for (window, is_taken) in [(WINDOW, true), (None, false)] {
             let mut marks = ReplayMarks::default();
             assert!(marks.take(sender(1), Sequence::at(s(4600)), window, s(4600)));
@@ -120,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_go_on_in_2106() {
+    fn sequence_wraps_in_2106() {
         let (last, first) = (s(u64::from(u32::MAX)), s(1 << 32));
         let mut marks = ReplayMarks::default();
         assert!(marks.take(sender(1), Sequence::at(last), WINDOW, last));
@@ -129,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn of_too_many_senders_the_one_that_was_heard_first_is_forgotten() {
+    fn oldest_sender_is_evicted() {
         let mut marks = ReplayMarks::default();
         for (last, at) in (0..=u8::MAX).zip(100..) {
             assert!(marks.take(sender(last), Sequence::at(s(at)), None, s(0)));

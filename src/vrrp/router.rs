@@ -1,7 +1,8 @@
-//! One virtual router on one machine: whether it is Master, by RFC 9568 §6.4 (version 3) or RFC 3768 §6.4 (version 2). Pure.
+//! The VRRP state machine of RFC 9568 §6.4 (version 3) and RFC 3768 §6.4 (version 2).
 //!
-//! It is stricter than both where others have to take a Master for dead: one that did not run for so long that they may have taken
-//! over, or that cannot send while another one is Master, removes the addresses and watches like a Backup.
+//! It is stricter than the RFCs when others must consider this Master dead. A Master that was
+//! paused long enough for a takeover, or that cannot send while another Master exists, removes its
+//! addresses and becomes Backup.
 
 use super::{
     advertisement::{Advertisement, OWNER, RESIGNS, VrrpVersion},
@@ -18,19 +19,20 @@ mod watch;
 pub use events::{DiscardReason, RouterEffect, RouterEvent, RouterState};
 use watch::Watch;
 
-/// After the kernel has refused the addresses, another Master cannot hear it, or an administrator has had it give way, it leaves them to any Master for so many
-/// times as long as one may be silent. Otherwise one that is better on paper alone would take them away again and again.
+/// Number of master-down intervals without preemption after the kernel rejects the addresses,
+/// sending fails, or a switchover. Otherwise a router with a high priority would keep taking the
+/// addresses back.
 const YIELDS: u32 = 10;
 
-/// Where it stands, with the timers that run there.
+/// The state, with its timers.
 #[derive(Clone, Copy, Debug)]
 enum Phase {
     Down,
     Backup(Watch),
     Master {
-        /// When it sends the next advertisement (`Adver_Timer`).
+        /// Time of the next advertisement (`Adver_Timer`).
         next: BootInstant,
-        /// When others may have taken over, unless it sends before.
+        /// Time by which others may have taken over, unless it advertises again.
         until: BootInstant,
     },
 }
@@ -39,21 +41,21 @@ enum Phase {
 #[derive(Clone, Debug)]
 pub struct Router {
     settings: RouterSettings,
-    /// The source address of its own packets, which decides between equal priorities.
+    /// Source address of sent packets. Breaks ties between equal priorities.
     source: IpAddr,
-    /// What the checks have made of the priority in the settings.
+    /// Effective priority, after tracks and fitness.
     priority: u8,
     phase: Phase,
-    /// It does not take the addresses before, since the kernel has refused them,
+    /// Earliest time to become Master again after the kernel rejected the addresses.
     not_before: BootInstant,
-    /// and not from another Master before that.
+    /// No preemption before this time.
     yields_until: BootInstant,
-    /// The last one that was heard as Master, and until when it may be there without another word.
+    /// The last other Master seen, and when it times out.
     other: Option<(IpAddr, BootInstant)>,
 }
 
 impl Router {
-    /// One that is [`RouterState::Down`] and sends from the address `source`.
+    /// Creates a router in [`RouterState::Down`] that sends from `source`.
     pub fn new(settings: RouterSettings, source: IpAddr) -> Self {
         Self {
             source,
@@ -66,12 +68,12 @@ impl Router {
         }
     }
 
-    /// Takes one event and returns what to do, in order. `now` never goes back.
+    /// Handles one event and returns its effects in order. `now` must be monotonic.
     pub fn step(&mut self, event: RouterEvent, now: BootInstant) -> Vec<RouterEffect> {
         let mut effects = self.notice_a_pause(now);
         effects.extend(match event {
             RouterEvent::Startup { preempt_now } => self.start(preempt_now, now),
-            RouterEvent::Shutdown => self.resign("virtual router is shut down", Phase::Down),
+            RouterEvent::Shutdown => self.resign("virtual router was shut down", Phase::Down),
             RouterEvent::Heard { advertisement, source } => self.hear(&advertisement, source, now),
             RouterEvent::Look => self.look(now),
             RouterEvent::PriorityIs(priority) => self.set_priority(priority),
@@ -84,7 +86,7 @@ impl Router {
         effects
     }
 
-    /// When [`RouterEvent::Look`] is due. It may be past after any event.
+    /// Time of the next [`RouterEvent::Tick`]. May be in the past after any event.
     pub fn deadline(&self) -> Option<BootInstant> {
         match self.phase {
             Phase::Down => None,
@@ -93,7 +95,6 @@ impl Router {
         }
     }
 
-    /// Where it stands.
     pub fn state(&self) -> RouterState {
         match self.phase {
             Phase::Down => RouterState::Down,
@@ -102,28 +103,28 @@ impl Router {
         }
     }
 
-    /// What it was made with, or set to since.
     pub fn settings(&self) -> &RouterSettings {
         &self.settings
     }
 
-    /// The configuration has changed. It stands where it stood, with the priority of the new settings until the next [`RouterEvent::PriorityIs`].
+    /// Applies new settings and keeps the state. Their priority applies until the next
+    /// [`RouterEvent::SetPriority`].
     pub fn set_settings(&mut self, settings: RouterSettings) {
         if let Phase::Master { next, .. } = &mut self.phase
             && self.settings != settings
         {
-            // Others may have a shorter interval by now.
+            // Advertise now: the others may already use a shorter interval.
             *next = BootInstant::default();
         }
         (self.priority, self.settings) = (settings.priority, settings);
     }
 
-    /// Others may have taken over from a Master that did not run for long, so this comes before everything else.
+    /// Runs before every event, because others may have taken over from a paused Master.
     fn notice_a_pause(&mut self, now: BootInstant) -> Vec<RouterEffect> {
         match self.phase {
             Phase::Master { until, .. } if now >= until => {
                 self.phase = Phase::Backup(Watch::new(self.settings.interval, now));
-                vec![RouterEffect::Remove { why: "no advertisement was sent in time, so another router may be master" }]
+                vec![RouterEffect::Remove { why: "missed the advertisement deadline; another router may be master" }]
             }
             Phase::Master { .. } | Phase::Down | Phase::Backup(_) => vec![],
         }
@@ -158,7 +159,7 @@ impl Router {
         }
     }
 
-    /// What a Backup does with an advertisement (RFC 3768 §6.4.2, RFC 9568 §6.4.2).
+    /// Handles an advertisement as Backup (RFC 3768 §6.4.2, RFC 9568 §6.4.2).
     fn watch_on(&self, mut watch: Watch, heard: &Advertisement, now: BootInstant) -> Watch {
         let is_owner = self.settings.is_owner();
         if heard.priority == RESIGNS {
@@ -172,18 +173,19 @@ impl Router {
         watch
     }
 
-    /// What a Master, whose timer ends at `next`, does with an advertisement (RFC 3768 §6.4.3, RFC 9568 §6.4.3).
+    /// Handles an advertisement as Master (RFC 3768 §6.4.3, RFC 9568 §6.4.3). `next` is the
+    /// advertisement timer.
     fn defend(&mut self, next: BootInstant, heard: &Advertisement, source: IpAddr, now: BootInstant) -> Vec<RouterEffect> {
         if heard.priority == RESIGNS {
             return self.advertise(now + self.settings.interval, now);
         }
         if (heard.priority, source) > (self.priority, self.source) {
             self.phase = Phase::Backup(Watch::new(heard.interval, now));
-            return vec![RouterEffect::Remove { why: "a router of higher priority or address is master" }];
+            return vec![RouterEffect::Remove { why: "a router with a higher priority or address is master" }];
         }
         let mut effects = match self.settings.version {
             VrrpVersion::V2(_) => vec![],
-            // An advertisement that answers another one does not set the timer.
+            // A responding advertisement does not reset the timer.
             VrrpVersion::V3 => self.advertise(next, now),
         };
         effects.push(RouterEffect::Announce);
@@ -195,8 +197,8 @@ impl Router {
         if is_due { self.advertise(now + self.settings.interval, now) } else { vec![] }
     }
 
-    /// Is Master, or becomes it, until others may take over; its timer ends at `next`. It sends first, so that a Master of lower
-    /// priority removes the addresses before they are announced from here.
+    /// Becomes or stays Master, with the next advertisement at `next`. Sends first, so that a
+    /// lower-priority Master removes the addresses before they are announced here.
     fn advertise(&mut self, next: BootInstant, now: BootInstant) -> Vec<RouterEffect> {
         let fresh = self.state() != RouterState::Master;
         let until = now + times::all_have_taken_over(self.settings.version, self.settings.interval);
@@ -204,7 +206,7 @@ impl Router {
         vec![RouterEffect::Send { priority: self.priority }, RouterEffect::Hold { until, fresh }]
     }
 
-    /// Goes to `phase`. A Master removes the addresses before it says that others may take them.
+    /// Enters `phase`. A Master removes the addresses before it advertises priority 0.
     fn resign(&mut self, why: &'static str, phase: Phase) -> Vec<RouterEffect> {
         match std::mem::replace(&mut self.phase, phase) {
             Phase::Master { .. } => vec![RouterEffect::Remove { why }, RouterEffect::Send { priority: RESIGNS }],
@@ -218,7 +220,7 @@ impl Router {
                 let interval = self.settings.interval;
                 let master_down = times::master_down(self.settings.version, self.priority, interval);
                 (self.not_before, self.yields_until) = (now + master_down, now + master_down * YIELDS);
-                self.resign("kernel would not take the addresses", Phase::Backup(Watch::new(interval, now)))
+                self.resign("the kernel rejected the addresses", Phase::Backup(Watch::new(interval, now)))
             }
             Phase::Down | Phase::Backup(_) => vec![],
         }
@@ -228,25 +230,27 @@ impl Router {
         match self.phase {
             Phase::Master { .. } => {
                 let watch = Watch::new(self.settings.interval, now);
-                self.resign("a vip group that moves with it cannot be here", Phase::Backup(watch))
+                self.resign("another VIP group in the sync group cannot be master here", Phase::Backup(watch))
             }
             Phase::Down | Phase::Backup(_) => vec![],
         }
     }
 
-    /// The next router takes the addresses, whatever its priority. Where there is none, this one has them again.
+    /// Resigns in favour of the next router, whatever its priority. If there is none, this one
+    /// becomes Master again.
     fn give_way(&mut self, now: BootInstant) -> Vec<RouterEffect> {
         match self.phase {
             Phase::Master { .. } => {
                 let interval = self.settings.interval;
                 self.yields_until = now + times::master_down(self.settings.version, self.priority, interval) * YIELDS;
-                self.resign("another router is wanted as master", Phase::Backup(Watch::new(interval, now)))
+                self.resign("switchover to another router", Phase::Backup(Watch::new(interval, now)))
             }
             Phase::Down | Phase::Backup(_) => vec![],
         }
     }
 
-    /// Who cannot hear this Master has taken over from it, or will not give way to it. Where there is nobody else, it stays.
+    /// Handles a send failure. A Master that cannot receive this one's advertisements will not
+    /// yield, so this one does. Without another Master it stays.
     fn notice_silence(&mut self, to: &[IpAddr], now: BootInstant) -> Vec<RouterEffect> {
         let other = self.other.filter(|(_, until)| now < *until).map(|(other, _)| other);
         let is_deaf = other.is_some_and(|other| to.iter().any(|to| to.is_multicast() || *to == other));
@@ -255,7 +259,7 @@ impl Router {
                 let interval = self.settings.interval;
                 self.yields_until = now + times::master_down(self.settings.version, self.priority, interval) * YIELDS;
                 self.phase = Phase::Backup(Watch::new(interval, now));
-                vec![RouterEffect::Remove { why: "another router is master, and what this one sends does not go out" }]
+                vec![RouterEffect::Remove { why: "cannot send advertisements, and another router is master" }]
             }
             Phase::Master { .. } | Phase::Down | Phase::Backup(_) => vec![],
         }

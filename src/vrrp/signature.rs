@@ -1,4 +1,5 @@
-//! The signature of an advertisement (`auth_hmac` of keepalived 2.4.2 and later; draft-cassen-vrrp-auth-hmac): how it is made, and when it is believed. Pure.
+//! Signs and verifies advertisements, compatibly with `auth_hmac` of keepalived 2.4.2 and later
+//! (draft-cassen-vrrp-auth-hmac).
 
 use super::{
     advertisement::Advertisement,
@@ -10,43 +11,44 @@ use ring::hmac::{Context, HMAC_SHA256, Key};
 use std::{net::IpAddr, time::Duration};
 use subtle::ConstantTimeEq;
 
-/// The only scheme there is: HMAC-SHA-256, of which 16 bytes are sent.
+/// The only scheme: HMAC-SHA-256, truncated to 16 bytes.
 const SCHEME: u8 = 1;
 const HMAC_BYTES: usize = 16;
-/// What a trailer has before its HMAC: scheme, id of the key, two zeros, sequence number.
+/// Trailer bytes before the HMAC: scheme, key id, two zeros and the sequence number.
 const SIGNED_BYTES: usize = TRAILER_BYTES - HMAC_BYTES;
 
-/// A message with the trailer that it came with.
+/// A received message including its trailer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SignedMessage(Vec<u8>);
 
 impl SignedMessage {
-    /// Of the payload of a packet that [`decode`](super::decode) has read; `None`: it is not signed.
+    /// Wraps a payload that was already decoded. Returns `None` if it is unsigned.
     pub fn of(payload: &[u8], source: IpAddr) -> Option<Self> {
         is_signed(payload, source).then(|| Self(payload.to_vec()))
     }
 }
 
-/// What is wrong with the signature of an advertisement.
+/// A problem with an advertisement's signature.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum SignatureFlaw {
-    /// It has none, and is believed all the same: not all routers sign yet.
+    /// Unsigned, but accepted in permissive mode.
     Tolerated,
-    /// It has none.
+    /// Unsigned.
     Missing,
-    /// It is made in another way than the one that is known here.
+    /// Unknown signature scheme.
     Scheme,
-    /// Its time is further from the present than the clocks of two routers may be.
+    /// The timestamp is outside the time window.
     Time,
-    /// It names a key that is not here.
+    /// Unknown key id.
     KeyId,
-    /// It is not made by the key that it names, or not for this message and this sender.
+    /// The HMAC does not match the key, message and sender.
     Wrong,
-    /// The sender has signed this message or a later one before.
+    /// The sequence number is not newer than the sender's last.
     Replayed,
 }
 
-/// The signature of an advertisement from `source`, after the one with the sequence number `last`; `None`: it is sent without.
+/// Signs an advertisement from `source` and advances the sequence number `last`. Returns `None` if
+/// it is to be sent unsigned.
 pub fn sign(
     advertisement: &Advertisement,
     source: IpAddr,
@@ -64,7 +66,8 @@ pub fn sign(
     message[begin..].first_chunk().copied().map(Trailer)
 }
 
-/// What is wrong with the signature of a message from `source`. What can be told without a key comes first, so that it costs little.
+/// Verifies a message from `source` and returns the problem, if any. Cheap checks come before the
+/// HMAC.
 pub fn flaw(
     message: Option<&SignedMessage>,
     source: IpAddr,
@@ -87,7 +90,7 @@ pub fn flaw(
     if hmac.time_window.is_some_and(|window| sequence.is_beyond(window, unix)) {
         return Some(SignatureFlaw::Time);
     }
-    // One that is hidden has no bytes, and everybody could sign by it.
+    // A redacted key has no bytes, so anyone could sign with it.
     let Some(key) = hmac.keys.get(id).and_then(VrrpKey::expose) else { return Some(SignatureFlaw::KeyId) };
     if !bool::from(code(key, signed, source).as_slice().ct_eq(received)) {
         return Some(SignatureFlaw::Wrong);
@@ -96,8 +99,8 @@ pub fn flaw(
     (!is_new).then_some(SignatureFlaw::Replayed)
 }
 
-/// The HMAC of a message with what its trailer has before it. It covers the sender's address too, and takes the checksum for zero, which a kernel may write after
-/// the message was signed.
+/// Computes the HMAC over the sender's address, the message and the start of its trailer. The
+/// checksum counts as zero, because the kernel may fill it in after signing.
 fn code(key: &[u8], signed: &[u8], source: IpAddr) -> [u8; HMAC_BYTES] {
     let mut address = [0; 16];
     let family = match source {

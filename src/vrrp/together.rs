@@ -1,11 +1,12 @@
-//! Virtual routers of one machine that move together, as `vrrp_sync_group` of keepalived.conf(5) has it: each is Master only while all are. Pure.
+//! Sync groups, like keepalived's `vrrp_sync_group`: each router is Master only while all are.
 
 use super::router::{Router, RouterState};
 use crate::clock::BootInstant;
 
-/// From when on all of them are Master or can become so; `None`: one takes no part, or is not there.
+/// Time from which all routers are Master or may become Master. `None` if one is down or missing.
 ///
-/// A Backup becomes Master then and not before, and a Master to which that does not apply yet steps back ([`RouterEvent::StepBack`](super::RouterEvent::StepBack)).
+/// A Backup waits until then, and a Master steps back (`RouterEvent::StepBack`) if that time has
+/// not come.
 pub fn all_ready_at<'a>(routers: impl IntoIterator<Item = Option<&'a Router>>) -> Option<BootInstant> {
     routers.into_iter().try_fold(BootInstant::default(), |latest, router| {
         let router = router?;
@@ -27,7 +28,7 @@ mod tests {
         BootInstant::from_boot(Duration::from_millis(1_000_000 + millis))
     }
 
-    /// One that has begun then. Its priority is 100, so that it takes over after 3609 ms.
+    /// A router started at `millis`. With priority 100 it takes over after 3609 ms.
     fn begun(millis: u64) -> Router {
         let settings = RouterSettings::new(VrrpVersion::V3, 51, vec![[10, 9, 0, 100].into()]).unwrap();
         let mut router = Router::new(settings, [10, 9, 0, 5].into());
@@ -36,7 +37,7 @@ mod tests {
     }
 
     #[test]
-    fn all_can_be_master_when_the_last_timer_has_ended() {
+    fn ready_when_last_timer_ends() {
         let mut routers = [begun(0), begun(500)];
         let ready = |routers: &[Router]| all_ready_at(routers.iter().map(Some));
         let (first, last) = (routers[0].deadline().unwrap(), routers[1].deadline().unwrap());
@@ -45,11 +46,11 @@ mod tests {
         routers[0].step(RouterEvent::Look, last);
         assert_eq!((routers[0].state(), ready(&routers)), (RouterState::Master, Some(last)));
         routers[1].step(RouterEvent::Look, last);
-        assert_eq!(ready(&routers), Some(BootInstant::default()), "all are");
+        assert_eq!(ready(&routers), Some(BootInstant::default()), "all are master");
     }
 
     #[test]
-    fn none_can_be_master_while_one_takes_no_part() {
+    fn never_ready_while_one_is_down() {
         let mut routers = [begun(0), begun(0)];
         assert_eq!(all_ready_at([Some(&routers[0]), None]), None);
         routers[1].step(RouterEvent::Shutdown, at(10));

@@ -1,36 +1,34 @@
-//! What follows from the bounds of rates: of one other clock, and of all of them for this node's.
+//! Classifies a peer's clock from its rate bounds, and the local clock from all peers.
 
-/// What a lease allows clocks to differ by: 1%.
+/// Leases tolerate a rate difference of 1%.
 const TOLERATED_PPM: i64 = 10_000;
 
-/// How much faster another clock runs, at least and at most.
+/// Bounds on how much faster a peer's clock runs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Bounds {
     pub least_ppm: i64,
     pub most_ppm: i64,
 }
 
-/// How another clock runs beside this node's.
+/// A peer's clock rate relative to the local clock.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Rate {
-    /// It has not been compared with, or not lately.
+    /// Not compared recently.
     Unknown,
-    /// The rates differ by no more than the leases allow for.
+    /// Within the tolerance.
     Within,
-    /// It surely runs faster than that.
+    /// Certainly faster than the tolerance allows.
     Fast {
-        /// By about so many millionths.
         ppm: i64,
     },
-    /// It surely runs slower than that.
+    /// Certainly slower than the tolerance allows.
     Slow {
-        /// By about so many millionths.
         ppm: i64,
     },
 }
 
 impl Rate {
-    /// What all windows say alike; `None`: nothing.
+    /// The classification on which both windows agree, if any.
     pub(super) fn of(windows: [Bounds; 2]) -> Option<Self> {
         let last = windows[1];
         let ppm = (last.least_ppm / 2 + last.most_ppm / 2).abs();
@@ -44,37 +42,35 @@ impl Rate {
         }
     }
 
-    /// Whether both say the same, whatever the numbers.
+    /// Compares variants, ignoring the numbers.
     pub fn is_alike(self, other: Self) -> bool {
         std::mem::discriminant(&self) == std::mem::discriminant(&other)
     }
 }
 
-/// What other clocks say of this node's.
+/// The local clock's rate relative to the voters.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum OwnClock {
-    /// Nothing bad.
     Good,
-    /// It runs slower than most. A lease that it counts lasts too long.
+    /// Slower than the majority, so its leases last too long.
     Slow {
-        /// By about so many millionths.
         ppm: i64,
     },
-    /// It runs faster than most. A promise that it counts ends too early.
+    /// Faster than the majority, so its promises expire too early.
     Fast {
-        /// By about so many millionths.
         ppm: i64,
     },
-    /// There is one other voter, whose clock runs faster. Nobody knows which of them is wrong, and a lease that the slower one counts lasts too long for the other.
+    /// Slower than the only other voter. Either clock may be wrong, but a lease on the slower one
+    /// outlasts the other's promise.
     SlowerOfTwo {
-        /// By about so many millionths.
         ppm: i64,
     },
 }
 
 impl OwnClock {
-    /// `others`: every other voter. It is wrong only if those that differ in the same direction are a majority of the clocks that were compared, this one
-    /// included. So one that lies cannot do that alone, and of two halves neither does it to the other.
+    /// Classifies the local clock against all other voters. It is wrong only if a majority of the
+    /// compared clocks, counting itself, deviate in the same direction. One liar cannot cause that,
+    /// nor can one half of an even split.
     pub(super) fn among(others: &[Rate]) -> Self {
         let compared = 1 + others.iter().filter(|rate| **rate != Rate::Unknown).count();
         let (mut faster, mut slower) = (Vec::new(), Vec::new());
@@ -93,33 +89,34 @@ impl OwnClock {
         }
     }
 
-    /// Whether a lease may be counted with it.
+    /// Returns true if this clock may time a lease.
     pub fn may_hold(self) -> bool {
         self == OwnClock::Good
     }
 
-    /// Whether a promise may be counted with it: one that a fast clock counts ends too early, one that a slow clock counts only too late.
+    /// Returns true if this clock may time a promise. A slow clock only makes promises last longer,
+    /// which is safe.
     pub fn may_grant(self) -> bool {
         !matches!(self, OwnClock::Fast { .. })
     }
 
-    /// Whether both say the same, whatever the numbers.
+    /// Compares variants, ignoring the numbers.
     pub fn is_alike(self, other: Self) -> bool {
         std::mem::discriminant(&self) == std::mem::discriminant(&other)
     }
 
-    /// In words; `None`: it is good.
+    /// Describes the problem, if any.
     pub fn trouble(self) -> Option<String> {
         self.deviation().map(|deviation| format!("its clock {deviation}"))
     }
 
-    /// The way in which it is wrong, as the rest of a sentence about a clock.
+    /// The deviation as a predicate, such as "runs 3.1% slower than …".
     pub fn deviation(self) -> Option<String> {
         match self {
             OwnClock::Good => None,
-            OwnClock::Slow { ppm } => Some(format!("runs {} slower than those of most voters", percent(ppm))),
-            OwnClock::Fast { ppm } => Some(format!("runs {} faster than those of most voters", percent(ppm))),
-            OwnClock::SlowerOfTwo { ppm } => Some(format!("runs {} slower than that of the only other voter", percent(ppm))),
+            OwnClock::Slow { ppm } => Some(format!("runs {} slower than most voters' clocks", percent(ppm))),
+            OwnClock::Fast { ppm } => Some(format!("runs {} faster than most voters' clocks", percent(ppm))),
+            OwnClock::SlowerOfTwo { ppm } => Some(format!("runs {} slower than the only other voter's clock", percent(ppm))),
         }
     }
 }
@@ -129,7 +126,7 @@ fn median(values: &mut [i64]) -> Option<i64> {
     values.get(values.len() / 2).copied()
 }
 
-/// For people: `3.1%`.
+/// Formats parts per million, for example as `3.1%`.
 pub fn percent(ppm: i64) -> String {
     format!("{}.{}%", ppm / 10_000, ppm % 10_000 / 1_000)
 }

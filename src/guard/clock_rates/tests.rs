@@ -1,9 +1,9 @@
-//! Clocks of several rates that talk over a network with jitter; everything follows from a seed.
+//! Seeded simulation of clocks with different rates on a network with jitter.
 
 use super::*;
 
 const ME: NodeId = NodeId(1);
-/// Renewals of the profile `lan`.
+/// Renewal interval of the `lan` profile.
 const EVERY_NS: u64 = 75_000_000;
 const SECOND: u64 = 1_000_000_000;
 
@@ -20,7 +20,7 @@ impl Dice {
     }
 }
 
-/// A clock that showed `local` at the real time `real`, and runs at so many millionths of the real rate.
+/// A clock that showed `local` at real time `real`, and runs at `rate` millionths of real time.
 #[derive(Clone, Copy)]
 struct Clock {
     real: u64,
@@ -42,11 +42,11 @@ struct Other {
     clock: Clock,
     session: u64,
     silent: bool,
-    /// What it has heard of this node's clock, and when.
+    /// The last reading received from this node, and its arrival time.
     heard: (u64, u64),
 }
 
-/// This node asks and the others answer, or they ask and this node answers.
+/// Either this node sends requests and the peers respond, or the reverse.
 struct World {
     asks: bool,
     dice: Dice,
@@ -58,7 +58,7 @@ struct World {
 }
 
 impl World {
-    /// `rates`: of the others' clocks. A datagram takes up to `slowest_ns`.
+    /// `rates` are the peers' clock rates. A datagram takes up to `slowest_ns`.
     fn new(seed: u64, slowest_ns: u64, rates: &[u64]) -> Self {
         let mut dice = Dice(seed);
         let mut clock = |rate| Clock { real: 0, local: SECOND * (1 + dice.below(1 << 20)), rate };
@@ -78,7 +78,8 @@ impl World {
                 if other.silent || self.dice.below(10) == 0 {
                     continue;
                 }
-                // What it says of this node's clock it heard just now, or with the answer to its last ask.
+                // The peer echoes a reading from this exchange, or from the response to its
+                // previous request.
                 let answer = (self.mine.at(self.now), other.clock.at(self.now + there));
                 if self.asks {
                     other.heard = answer;
@@ -100,7 +101,7 @@ impl World {
 }
 
 #[test]
-fn clocks_that_differ_by_less_than_a_percent_are_within_whatever_the_network_does() {
+fn rates_within_tolerance_are_never_flagged() {
     for seed in 0..40 {
         for slowest_ns in [100_000, 2_000_000, 20_000_000, 200_000_000] {
             let mut world = World::new(seed, slowest_ns, &[990_500, 1_000_000, 1_009_500]);
@@ -110,7 +111,7 @@ fn clocks_that_differ_by_less_than_a_percent_are_within_whatever_the_network_doe
                 assert!(all.iter().all(|rate| matches!(rate, Rate::Within | Rate::Unknown)), "{seed} {slowest_ns} {all:?}");
                 assert_eq!(world.rates.own(), OwnClock::Good);
             }
-            // Near the limit a rate must be known well to be surely within.
+            // Near the limit, only a precise estimate proves that a rate is within it.
             let known = slowest_ns <= 2_000_000;
             assert!(!known || (0..3).all(|other| world.rate(other) == Rate::Within), "{seed} {slowest_ns}");
         }
@@ -118,14 +119,14 @@ fn clocks_that_differ_by_less_than_a_percent_are_within_whatever_the_network_doe
 }
 
 #[test]
-fn a_clock_that_runs_a_percent_and_a_half_off_is_found_within_fifteen_seconds_and_so_is_its_return() {
+fn deviation_and_recovery_are_detected_in_15_s() {
     for seed in 0..40 {
         let mut world = World::new(seed, 2_000_000, &[1_000_000, 1_015_000, 985_000]);
         world.run(15);
         let Rate::Fast { ppm: fast } = world.rate(1) else { panic!("{seed}: {:?}", world.rate(1)) };
         let Rate::Slow { ppm: slow } = world.rate(2) else { panic!("{seed}: {:?}", world.rate(2)) };
         assert!(fast.abs_diff(15_000) < 1_500 && slow.abs_diff(15_000) < 1_500, "{seed}: {fast} {slow}");
-        assert_eq!(world.rates.own(), OwnClock::Good, "they differ in opposite directions");
+        assert_eq!(world.rates.own(), OwnClock::Good, "the peers deviate in opposite directions");
         let now = world.now;
         world.others.iter_mut().for_each(|other| other.clock.runs(now, 1_000_000));
         world.run(15);
@@ -134,7 +135,7 @@ fn a_clock_that_runs_a_percent_and_a_half_off_is_found_within_fifteen_seconds_an
 }
 
 #[test]
-fn this_nodes_own_clock_is_wrong_when_most_differ_from_it_in_the_same_direction() {
+fn own_clock_is_wrong_if_majority_deviates() {
     for (rate, seed) in [(1_050_000, 1), (950_000, 2)] {
         let mut world = World::new(seed, 1_000_000, &[1_000_000; 4]);
         world.run(15);
@@ -156,11 +157,11 @@ fn this_nodes_own_clock_is_wrong_when_most_differ_from_it_in_the_same_direction(
 }
 
 #[test]
-fn a_clock_that_jumps_runs_at_the_same_rate() {
+fn clock_jump_is_not_a_rate_error() {
     for seed in 0..20 {
         let mut world = World::new(seed, 1_000_000, &[1_000_000, 1_000_000]);
         world.run(15 + seed % 7);
-        // One machine was suspended, another one paused with its clock.
+        // One machine was suspended; another was paused together with its clock.
         let now = world.now;
         world.others[0].clock.local += 100 * SECOND;
         world.mine.local += SECOND / 2;
@@ -173,7 +174,7 @@ fn a_clock_that_jumps_runs_at_the_same_rate() {
 }
 
 #[test]
-fn a_machine_that_has_booted_again_is_compared_anew() {
+fn rebooted_peer_is_compared_afresh() {
     let mut world = World::new(7, 1_000_000, &[1_000_000, 1_030_000]);
     world.run(15);
     assert!(matches!(world.rate(1), Rate::Fast { .. }));
@@ -187,14 +188,14 @@ fn a_machine_that_has_booted_again_is_compared_anew() {
 }
 
 #[test]
-fn a_peer_that_was_silent_is_not_known_any_more_and_is_compared_anew() {
+fn silent_peer_expires_and_is_compared_afresh() {
     let mut world = World::new(8, 1_000_000, &[1_050_000, 1_050_000, 1_050_000]);
     world.run(15);
     assert!(matches!(world.rates.own(), OwnClock::Slow { .. }));
     world.others[1].silent = true;
     world.others[2].silent = true;
     world.run(18);
-    assert_eq!((world.rate(1), world.rates.own()), (Rate::Unknown, OwnClock::Good), "one alone does not bar this node");
+    assert_eq!((world.rate(1), world.rates.own()), (Rate::Unknown, OwnClock::Good), "a single peer cannot block this node");
     let now = world.now;
     for other in &mut world.others {
         other.silent = false;
@@ -202,13 +203,13 @@ fn a_peer_that_was_silent_is_not_known_any_more_and_is_compared_anew() {
     }
     for _ in 0..20 {
         world.run(1);
-        assert!(matches!(world.rate(1), Rate::Unknown | Rate::Within), "what it was before does not count");
+        assert!(matches!(world.rate(1), Rate::Unknown | Rate::Within), "samples from before the silence are discarded");
     }
     assert_eq!(world.rate(1), Rate::Within);
 }
 
 #[test]
-fn lies_are_of_the_liar_alone() {
+fn forged_stamps_affect_only_their_sender() {
     let mut world = World::new(9, 1_000_000, &[1_000_000, 1_000_000]);
     for second in 0..40 {
         world.run(1);
@@ -233,7 +234,7 @@ fn lies_are_of_the_liar_alone() {
 }
 
 #[test]
-fn a_majority_of_the_clocks_decides_and_of_two_the_slower_one_does_not_hold() {
+fn majority_decides_and_slower_of_two_is_blocked() {
     let (fast, slow, within, unknown) = (Rate::Fast { ppm: 30_000 }, Rate::Slow { ppm: 30_000 }, Rate::Within, Rate::Unknown);
     let (own_slow, own_fast) = (OwnClock::Slow { ppm: 30_000 }, OwnClock::Fast { ppm: 30_000 });
     for (others, expected) in [
@@ -252,5 +253,5 @@ fn a_majority_of_the_clocks_decides_and_of_two_the_slower_one_does_not_hold() {
     ] {
         assert_eq!(OwnClock::among(others), expected, "{others:?}");
     }
-    assert_eq!(own_slow.trouble().unwrap(), "its clock runs 3.0% slower than those of most voters");
+    assert_eq!(own_slow.trouble().unwrap(), "its clock runs 3.0% slower than most voters' clocks");
 }

@@ -1,4 +1,4 @@
-//! What the guard's loop does with the clocks of other guards: it compares its own with them, and tells the leases.
+//! Compares the local clock with other guards' clocks and reports the result to the leases.
 
 use super::EventLoop;
 use crate::{
@@ -7,7 +7,7 @@ use crate::{
 };
 
 impl EventLoop {
-    /// Before what it says is taken in.
+    /// Call before handling the datagram's messages.
     pub(super) fn compare_clocks(&mut self, incoming: &Incoming) {
         let Some(clocks) = &mut self.clocks else { return };
         let Incoming { from, session, stamp, at, .. } = incoming;

@@ -1,4 +1,4 @@
-//! What the guard's loop does for fallbacks: it hands on what is seen by ARP, and logs when no majority of the voters answers.
+//! Passes ARP frames to groups in fallback mode, and logs quorum loss.
 
 use super::EventLoop;
 use crate::guard::{
@@ -8,7 +8,7 @@ use crate::guard::{
 };
 
 impl EventLoop {
-    /// There is something to take of what other machines say by ARP.
+    /// Reads pending ARP and neighbour discovery frames.
     pub(super) fn hear_arp(&mut self) {
         let Some(leases) = &self.leases else { return };
         let of_leases = leases.arp_interest();
@@ -21,17 +21,17 @@ impl EventLoop {
         }
     }
 
-    /// At each change. What comes to an interface and goes is logged where it is done.
+    /// Logs groups that enter or leave fallback mode. The address thread logs the address changes.
     pub(super) fn log_fallbacks(&mut self) {
         let now = self.leases.as_ref().map(Leases::fallbacks).unwrap_or_default();
         let before = std::mem::take(&mut self.fallbacks);
         for (group, _) in now.iter().filter(|(group, _)| !before.contains_key(*group)) {
-            tracing::warn!(vip = %group, "no majority of the voters answers: directors that hear each other agree who holds the vip");
+            tracing::warn!(vip = %group, "lease quorum lost; electing the active director in fallback mode");
         }
         for (group, was) in before.iter().filter(|(group, _)| !now.contains_key(*group)) {
             match was {
-                FallbackStanding::Holds => tracing::info!(vip = %group, "fallback is over on this node, which held the vip"),
-                FallbackStanding::Elects => tracing::info!(vip = %group, "fallback is over on this node"),
+                FallbackStanding::Holds => tracing::info!(vip = %group, "fallback mode ended; this node was active"),
+                FallbackStanding::Elects => tracing::info!(vip = %group, "fallback mode ended"),
             }
         }
         self.fallbacks = now;

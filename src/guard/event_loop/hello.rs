@@ -1,4 +1,4 @@
-//! What the guard does when a worker says hello: from then on it speaks for that node.
+//! Handles the worker's `Hello`, which gives the guard its node identity.
 
 use super::EventLoop;
 use crate::{
@@ -21,12 +21,13 @@ use std::sync::Arc;
 
 impl EventLoop {
     pub(super) async fn hello(&mut self, identity: Identity, node_key: &[u8]) {
-        // A worker that has found its address has done so before its guard: nothing is held before what an earlier run left is taken off.
+        // The worker may see the node's address appear before the guard does. Sweep leftovers
+        // before holding anything.
         if !self.executor.listen().await.unwrap_or(false) {
             return self.worker_event(WorkerEvent::Broke);
         }
         if let Err(error) = self.speak_as(&identity, node_key) {
-            tracing::error!(error = %with_sources(&error), "cannot speak for this node");
+            tracing::error!(error = %with_sources(&error), "cannot start a lease session for this node");
             return self.worker_event(WorkerEvent::Broke);
         }
         self.greeted = true;
@@ -38,12 +39,13 @@ impl EventLoop {
             }
             return;
         }
-        // Another node than before, or another cluster: nothing that was held or promised is this one's.
+        // The node or cluster changed, so earlier leases and promises do not apply.
         let left = self.leases.take().map(|leases| leases.places()).unwrap_or_default();
         self.executor.take_off_in_the_end(&left).await;
-        // Promises made by an earlier guard of this node were made before this one started; this one's own were made up to now.
+        // A previous guard's promises predate this guard's start. This guard's own may be as recent
+        // as now.
         let forgotten = if self.identity.is_none() { self.started } else { BootClock.now() };
-        tracing::info!(node = %identity.id, cluster = identity.cluster_id, timing = %identity.timing, "guard speaks for this node");
+        tracing::info!(node = %identity.id, cluster = identity.cluster_id, timing = %identity.timing, "guard joined the lease protocol");
         self.leases = Some(Leases::new(identity.id, identity.timing, forgotten, rand::random()));
         self.clocks = Some(Clocks::new(identity.id));
         self.identity = Some(identity);
@@ -52,7 +54,8 @@ impl EventLoop {
         }
     }
 
-    /// A worker that says again who this node is changes nothing: a new session would cost the holder's next renewal a round trip.
+    /// Keeps the session if the identity is unchanged. A new one would add a round trip to the next
+    /// renewal.
     fn speak_as(&mut self, identity: &Identity, node_key: &[u8]) -> Result<(), CannotSpeak> {
         let key = NodeKey::from_pkcs8(node_key)?;
         let public = key.public();

@@ -1,4 +1,4 @@
-//! What the guard's loop does with what its worker says.
+//! Handles messages from the worker.
 
 use super::EventLoop;
 use crate::guard::{
@@ -22,7 +22,8 @@ impl EventLoop {
                 self.lease_event(LeaseEvent::Members(listening));
             }
             ToGuard::Membership(membership) => {
-                // The answer only after the voter side has taken it in. Without an identity there is no voter side, which grants nothing.
+                // Acknowledge only after the voter has the membership. Without an identity there is
+                // no voter, so nothing is granted.
                 let id = membership.id;
                 self.compare_clocks_with(&membership);
                 self.lease_event(LeaseEvent::Membership(membership));
@@ -31,7 +32,7 @@ impl EventLoop {
             ToGuard::Groups(orders) => {
                 self.worker_event(WorkerEvent::Useful);
                 self.watch_for(&orders);
-                // An id that was no group's may be one's now.
+                // A foreign VRID may now belong to a group.
                 self.other_routers = OtherRouters::default();
                 self.lease_event(LeaseEvent::Groups(orders));
             }
@@ -42,13 +43,13 @@ impl EventLoop {
             ToGuard::SwitchOver { group, to } => self.switch_over(group, to),
             ToGuard::MayStop => self.retire_to_stop(),
             ToGuard::Leave => {
-                tracing::info!("node leaves the cluster");
+                tracing::info!("leaving the cluster; releasing all VIPs");
                 (self.leaving, self.withdrawn) = (true, false);
                 self.watch_for(&[]);
                 self.lease_event(LeaseEvent::RetireAll);
             }
             ToGuard::Withdraw => {
-                tracing::info!("node is withdrawn by an administrator");
+                tracing::info!("node withdrawn by an operator; releasing all VIPs");
                 (self.leaving, self.withdrawn) = (true, true);
                 self.lease_event(LeaseEvent::RetireAll);
             }

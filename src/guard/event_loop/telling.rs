@@ -1,4 +1,4 @@
-//! Whom the guard's loop tells what: the worker of its holdings, the service manager how it stands, its file where VIPs may be.
+//! Publishes the guard's state to the worker, the service manager and the VIP file.
 
 use super::EventLoop;
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
 use std::collections::BTreeSet;
 
 impl EventLoop {
-    /// Whoever is concerned, of what has changed.
+    /// Publishes whatever has changed.
     pub(super) fn tell_all(&mut self) {
         self.note_places();
         self.log_fallbacks();
@@ -25,7 +25,7 @@ impl EventLoop {
         self.tell_remarks();
     }
 
-    /// At each change, and after hello.
+    /// Sent on every change and after `Hello`.
     fn tell_ownership(&mut self, stand: (Ownership, Obstacles, Option<String>)) {
         if self.greeted && self.told.as_ref() != Some(&stand) {
             self.told = Some(stand.clone());
@@ -33,14 +33,14 @@ impl EventLoop {
         }
     }
 
-    /// What a worker misses that has not said hello, or does not keep up, is in the log.
+    /// Best effort: drift is also logged, in case the worker is not ready or is backlogged.
     pub(super) fn tell_drift(&mut self, drift: AddressDrift) {
         if let Some(worker) = self.workers.running().filter(|_| self.greeted) {
             worker.mention(ToWorker::PutBack(drift));
         }
     }
 
-    /// At each change, and to show that this loop turns.
+    /// Sends status changes and watchdog pings.
     fn tell_manager(&mut self, held: &Ownership) {
         let now = BootClock.now();
         let waits_for = self.not_started.clone().or_else(|| self.executor.waits_for());
@@ -66,16 +66,15 @@ impl EventLoop {
         }
     }
 
-    /// The neighbours, once more, of those of the groups that are held: at the loop's next turn.
+    /// Queues another announcement of these groups, if held, for the loop's next turn.
     pub(super) fn announce_again(&mut self, groups: &BTreeSet<VipName>) {
         let held = self.leases.as_ref().map(|leases| leases.claims().held).unwrap_or_default();
         let places = held.iter().filter(|(group, _)| groups.contains(*group)).flat_map(|(_, places)| places);
         self.executor.announcer.waiting.put(places);
     }
 
-    /// At each change.
     fn note_places(&mut self) {
-        // What the file says at first is still to be taken off while the guard waits.
+        // Until the startup sweep, the file must keep listing the previous run's addresses.
         if self.executor.waits_for().is_none() {
             let places = self.leases.as_ref().map(Leases::places).unwrap_or_default();
             self.vip_file.set(&places);

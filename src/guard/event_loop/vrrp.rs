@@ -1,4 +1,4 @@
-//! What the guard's loop does for virtual routers: it hands on what others advertise, where they are heard, and from which address this node may speak.
+//! Passes VRRP advertisements, listener state and source addresses to the leases.
 
 use super::EventLoop;
 use crate::model::Problem;
@@ -8,17 +8,17 @@ use crate::{
 };
 
 impl EventLoop {
-    /// Other routers have advertised, or may have; or they are heard from now on.
+    /// Reads pending advertisements and updates the listener state.
     pub(super) fn hear_routers(&mut self) {
         let all_heard = self.executor.vrrp.take();
-        // A socket that has just failed hears nobody, and its router is not to take a master for dead.
+        // A router whose socket just failed must not declare the Master down.
         self.tell_vrrp_ears();
         if !self.executor.vrrp.is_open() {
             return;
         }
         for heard in all_heard {
             let Some(leases) = &self.leases else { break };
-            // Whoever is on the network can send any number of them.
+            // Any host on the network can flood these, so filter before stepping the leases.
             if leases.is_concerned(&heard) {
                 self.stirred = true;
                 self.lease_event(LeaseEvent::Advertised(heard));
@@ -31,7 +31,7 @@ impl EventLoop {
         }
     }
 
-    /// At each change: a socket is opened or closed by what the leases want, and hears only once the kernel has taken it in.
+    /// Reports changed listeners. A socket counts only once it has joined the multicast group.
     pub(super) fn tell_vrrp_ears(&mut self) {
         let ears = self.executor.vrrp.ears();
         if self.leases.as_ref().is_some_and(|leases| *leases.vrrp_ears() != ears) {
@@ -40,7 +40,6 @@ impl EventLoop {
         }
     }
 
-    /// At each change.
     pub(super) fn tell_vrrp_sources(&mut self) {
         let sources = self.watch.sightings.vrrp_sources();
         if self.leases.as_ref().is_some_and(|leases| *leases.vrrp_sources() != sources) {

@@ -1,4 +1,5 @@
-//! What the guard's loop does with what the kernel says of interfaces and addresses: it tells the leases, and takes off what somebody else has put on.
+//! Reacts to interface and address changes: informs the leases and removes VIPs that other programs
+//! added.
 
 use super::EventLoop;
 use crate::{
@@ -13,8 +14,8 @@ use crate::{
 };
 
 impl EventLoop {
-    /// Judges what is on interfaces now, and acts on it. Does nothing before all that the kernel has said is known, nor where that is nothing new, as after each
-    /// renewal of an address.
+    /// Evaluates the interfaces and acts on the result. Does nothing until all netlink events are
+    /// read, or if nothing changed, as after an address refresh.
     pub(super) fn look(&mut self) {
         let (now, is_busy) = (BootClock.now(), self.executor.is_busy());
         let is_all = self.watch.catch_up(now);
@@ -40,43 +41,43 @@ impl EventLoop {
         self.tell_vrrp_sources();
     }
 
-    /// When the watch is due, the same.
     pub(super) fn look_when_due(&mut self, now: BootInstant) {
         if self.watch.deadline(self.executor.is_busy()).is_some_and(|deadline| deadline <= now) {
             self.look();
         }
     }
 
-    /// The rules name these groups: before the leases take them up, since their first act would take a stray off without a word.
+    /// Call before the leases get the groups. Their startup removal would otherwise delete an
+    /// unexpected address without reporting it.
     pub(super) fn watch_for(&mut self, orders: &[GroupOrder]) {
         let Some(identity) = &self.identity else { return };
         self.watch.sightings.set_groups(orders, identity.id);
         self.look();
     }
 
-    /// The kernel has taken off what somebody else has put there, or has refused to.
+    /// Handles the result of removing an unexpected address.
     pub(super) fn taken_off(&mut self, stray: &Stray, result: Result<(), String>) {
         let Stray { group, address, interface } = stray;
         let attempts = self.watch.sightings.taken_off(stray, result.clone(), BootClock.now());
         let is_contest = Strays::is_contest(attempts);
         if result.is_ok() {
-            let (step, found) = (format!("take {address} off {interface}"), format!("{address} on {interface}"));
+            let (step, found) = (format!("remove {address} from {interface}"), format!("{address} on {interface}"));
             self.tell_drift(AddressDrift { step, found });
         }
         match result {
             Err(why) => {
-                tracing::error!(vip = %group, %address, interface, error = why, attempts, "somebody else has put the vip on an interface of this node, and it cannot be taken off, trying again");
+                tracing::error!(vip = %group, %address, interface, error = why, attempts, "cannot remove a VIP that another program added; retrying");
             }
             Ok(()) if is_contest => {
-                tracing::error!(vip = %group, %address, interface, attempts, "something else on this machine puts the vip on an interface again and again, taken off, from now on at times only");
+                tracing::error!(vip = %group, %address, interface, attempts, "another program keeps adding the VIP; removed it and backing off");
             }
             Ok(()) => {
-                tracing::warn!(vip = %group, %address, interface, attempts, "somebody else has put the vip on an interface of this node, taken off");
+                tracing::warn!(vip = %group, %address, interface, attempts, "removed a VIP that another program added");
             }
         }
     }
 
-    /// At each change, and after hello.
+    /// Sent on every change and after `Hello`.
     pub(super) fn tell_remarks(&mut self) {
         let clocks = self.clocks.as_ref().map(Clocks::problems).unwrap_or_default();
         let routers = self.leases.iter().flat_map(|leases| leases.unsent().chain(leases.strangers()));
@@ -92,9 +93,9 @@ impl EventLoop {
 
 fn log_links(before: &Obstacles, now: &Obstacles) {
     for (group, why) in now.iter().filter(|(group, why)| before.get(*group) != Some(why)) {
-        tracing::warn!(vip = %group, why, "this node leaves the vip to other directors");
+        tracing::warn!(vip = %group, why, "interface unusable; leaving the VIP to other directors");
     }
     for group in before.keys().filter(|group| !now.contains_key(*group)) {
-        tracing::info!(vip = %group, "the vip's interface can carry it again");
+        tracing::info!(vip = %group, "VIP interface is usable again");
     }
 }

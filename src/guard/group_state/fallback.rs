@@ -1,4 +1,4 @@
-//! A group's fallback on this node: what it is told of the holder side, and what it wants in terms of interfaces and addresses. Pure.
+//! Connects a group's fallback state machine to its holder and to the kernel.
 
 use super::{GroupState, Held, Wish};
 use crate::{
@@ -9,17 +9,17 @@ use crate::{
 };
 use std::{collections::BTreeMap, net::IpAddr};
 
-/// Where a group's fallback stands, for the log.
+/// A group's fallback role, for the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FallbackStanding {
-    /// No majority of the voters answers, and this director takes part in the election of a fallback holder.
+    /// No majority responds, and this director takes part in the election.
     Elects,
-    /// It holds the group by fallback.
+    /// This director holds the group in fallback mode.
     Holds,
 }
 
 impl GroupState {
-    /// Call it with what concerns the fallback, and after every step of the holder side.
+    /// Steps the fallback state machine. Also call this after every holder step.
     pub fn step_fallback(&mut self, event: FallbackEvent, now: BootInstant) -> Vec<Wish> {
         let circumstances = self.circumstances(now);
         let effects = self.fallback.step(event, circumstances, now);
@@ -28,12 +28,11 @@ impl GroupState {
         effects.into_iter().filter_map(|effect| self.of_fallback(effect, fitness)).collect()
     }
 
-    /// When the fallback is due.
     pub fn fallback_deadline(&self) -> Option<BootInstant> {
         self.fallback.deadline()
     }
 
-    /// Where the fallback stands; `None`: a majority answers.
+    /// Returns `None` outside fallback mode.
     pub fn fallback_standing(&self) -> Option<FallbackStanding> {
         match self.fallback.until() {
             Some(_) => Some(FallbackStanding::Holds),
@@ -41,12 +40,12 @@ impl GroupState {
         }
     }
 
-    /// What others say of these addresses concerns the fallback now, each on its interface.
+    /// The addresses, with their interfaces, whose ARP frames the fallback needs now.
     pub fn watched_by_fallback(&self) -> impl Iterator<Item = (&str, IpAddr)> {
         self.vips().filter(|_| self.fallback.is_active())
     }
 
-    /// It has let go for good, and so have the fallback and the virtual router.
+    /// Returns true once the holder, fallback and virtual router have all released permanently.
     pub fn is_retired(&self) -> bool {
         self.holder.state() == HolderState::Retired
             && self.fallback.is_at_rest()
@@ -54,7 +53,7 @@ impl GroupState {
             && self.removing.is_none()
     }
 
-    /// Until when this node has the group, by lease or without, and the label of that holding.
+    /// Expiry and epoch of the current hold, whether by lease, fallback or VRRP.
     pub(super) fn tenure(&self) -> Option<(BootInstant, u64)> {
         match self.holder.state() {
             HolderState::Holding { until, epoch } => Some((until, epoch)),
@@ -64,7 +63,7 @@ impl GroupState {
         }
     }
 
-    /// Whether the lease that was just won goes on with what this node has by fallback.
+    /// Converts a fallback hold into the lease just won. Returns false if there was none.
     pub(super) fn goes_on_by_lease(&mut self, label: u64) -> bool {
         match &mut self.held {
             Some(held @ Held { by_lease: false, .. }) => {
@@ -106,7 +105,7 @@ impl GroupState {
         }
     }
 
-    /// Those that may be on interfaces, each with its interface.
+    /// The addresses that may be installed, with their interfaces.
     fn vips(&self) -> impl Iterator<Item = (&str, IpAddr)> {
         self.order.group.places().filter(|(_, address)| self.may_have(*address))
     }

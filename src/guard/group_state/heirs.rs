@@ -1,39 +1,38 @@
-//! Addresses that a group leaves to another one of this node: it keeps them until that one has them. Pure.
+//! Keeps addresses that move to another group on this node until that group holds them.
 
 use super::{GroupState, Placement};
 use crate::guard::protocol::GroupOrder;
 use std::{collections::BTreeSet, net::IpAddr};
 
 impl GroupState {
-    /// Another node holds it, as far as a majority of the voters says.
+    /// Returns true if a majority reports that another node holds the group.
     pub fn is_elsewhere(&self) -> bool {
         self.holder.is_elsewhere()
     }
 
-    /// Whether a group that the rules call the same can go on with this state.
+    /// Returns true if this state can continue under a changed configuration of the same name.
     pub fn is_alike(&self, order: &GroupOrder) -> bool {
         let (before, now) = (&self.order.group, &order.group);
         let goes_on = before.vrrp.is_some() == now.vrrp.is_some() && before.addresses.is_empty() == now.addresses.is_empty();
         goes_on && before.virtual_mac() == now.virtual_mac()
     }
 
-    /// The rules name it no more, or have its holder found otherwise.
+    /// Marks the group as deleted, or as changed too much to continue.
     pub fn leaves(&mut self) {
         self.is_leaving = true;
     }
 
-    /// They do not, or not as this state has it.
     pub fn is_leaving(&self) -> bool {
         self.is_leaving
     }
 
-    /// The addresses to ask for: those that it has by the rules, and those that it has on an interface still.
+    /// The addresses to request: the configured ones, plus any still installed.
     pub fn asked_for(&self) -> BTreeSet<IpAddr> {
         let of_the_rules = self.order.group.addresses.iter().copied().filter(|_| !self.is_leaving);
         of_the_rules.chain(self.placed.iter().map(|(_, address)| *address)).collect()
     }
 
-    /// Of what it has on interfaces, this is about to be another group's of this node.
+    /// Sets the installed addresses that are about to move to another group on this node.
     pub fn keep(&mut self, kept: BTreeSet<IpAddr>) {
         if self.kept != kept {
             self.kept = kept;
@@ -41,7 +40,7 @@ impl GroupState {
         }
     }
 
-    /// Another group of this node has these now. Returns whether it had any of them.
+    /// Drops addresses that another group on this node now holds. Returns true if there were any.
     pub fn cede(&mut self, places: &BTreeSet<Placement>) -> bool {
         let before = self.placed.len();
         self.placed.retain(|place| !places.contains(place));
@@ -49,17 +48,17 @@ impl GroupState {
         self.placed.len() < before
     }
 
-    /// Whether it keeps something for another group.
+    /// Returns true if it keeps addresses for another group.
     pub fn is_kept(&self) -> bool {
         !self.kept.is_empty()
     }
 
-    /// Whether `place` is on an interface because of it, and is to stay there.
+    /// Returns true if this group has installed `place` and will keep it.
     pub fn stays(&self, place: &Placement) -> bool {
         (self.held.is_some() || self.installing.is_some()) && self.removing.is_none() && self.placed.contains(place)
     }
 
-    /// Another group had what is this one's: its lifetime in the kernel is not what this one has set. The next renewal sets it.
+    /// Makes the next renewal refresh the lifetimes, which another group may have overwritten.
     pub fn refresh_soon(&mut self) {
         self.lasts = None;
         self.again |= self.installing.is_some();

@@ -1,32 +1,35 @@
-//! How a group is let go: its addresses are taken off, or, where it is handed over in good order, stay for a moment behind the kernel's closed fence. Pure.
+//! Releases a group. Its addresses are removed at once or, in a graceful handover, linger briefly
+//! behind the closed fence.
 
 use super::{GroupState, Removing, Wish, under_way::TOO_SLOW};
 use crate::{clock::BootInstant, guard::effect::Effect, kernel::fence::Packets};
 use std::time::Duration;
 
-/// So long addresses stay after this node has said that it lets go. A successor mostly has them after 5 ms. Where a message to it is lost, it asks again after a
-/// quarter of a lease.
+/// Time that addresses stay after the release, to forward packets in flight. A successor usually
+/// takes 5 ms. If it misses a message it retries after ttl/4, which this covers in the `lan`
+/// profile.
 pub const LINGERS: Duration = Duration::from_millis(100);
 
-/// Whether the kernel's fence keeps this node from answering for addresses that it has still.
+/// Progress of closing the fence for a handover.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Closing {
-    /// Not because of a hand-over.
+    /// No handover.
     No,
-    /// The driver has it closed: [`Effect::Close`].
+    /// [`Effect::Close`] is pending.
     Asked,
-    /// It does, and others may have the addresses. It opens for them only under another lease.
+    /// Closed, so another node may have the addresses. Only a new lease reopens it.
     Done,
 }
 
 impl GroupState {
-    /// The addresses are to go. `by`: the group is handed over, and they are to go by then unless the fence is closed.
+    /// Starts the release. For a handover, `by` is the time to remove the addresses if the fence is
+    /// not yet closed.
     pub(super) fn let_go(&mut self, why: &'static str, by: Option<BootInstant>) -> Option<Wish> {
         let is_settled = self.installing.is_none();
         let epoch = self.held.take().map(|held| held.epoch);
         (self.installing, self.again) = (None, false);
         if self.is_under_way() {
-            // Nothing was put on since that was asked for.
+            // A removal is already pending, and nothing was installed since.
             return None;
         }
         let why = self.barred.or(self.given_up.then_some(TOO_SLOW)).unwrap_or(why);
@@ -40,7 +43,8 @@ impl GroupState {
         self.remove_act().map(Wish::Effect)
     }
 
-    /// The driver did [`Effect::Close`]. Returns whether that is still of interest: then the group is let go, and its addresses go later.
+    /// Completes [`Effect::Close`]. Returns true if it was still wanted: the group is then
+    /// released, and its addresses are removed later.
     pub fn closed(&mut self, now: BootInstant) -> bool {
         let asked = self.removing.as_mut().filter(|removing| removing.closing == Closing::Asked);
         let Some(removing) = asked else { return false };
@@ -48,32 +52,34 @@ impl GroupState {
         true
     }
 
-    /// The kernel has no fence: what was left to it goes at the next tick, which is due.
+    /// The fence is unavailable, so addresses that rely on it are removed at the next tick, which
+    /// becomes due.
     pub fn unfenced(&mut self) {
         let waiting = self.removing.iter_mut().filter(|removing| removing.closing != Closing::No && removing.retry_at.is_some());
         waiting.for_each(|removing| removing.retry_at = Some(BootInstant::default()));
     }
 
-    /// Whether addresses stay that others may have.
+    /// Returns true if addresses remain that another node may already hold.
     pub(super) fn lingers(&self) -> bool {
         self.removing.is_some_and(|removing| removing.closing == Closing::Done)
     }
 
-    /// It is held again, by a lease that ends at `until`: addresses that others may have had meanwhile are taken off before they are put on.
+    /// The group was won again. Lingering addresses are removed before they are added again, so
+    /// that the fence never reopens over an address that another node may have had.
     pub(super) fn begin_anew(&mut self, until: BootInstant) -> Option<Wish> {
         self.again = true;
         self.wants_removal_by(until);
         self.take_off().map(Wish::Effect)
     }
 
-    /// The same where they are being taken off already.
+    /// Records when a new lease needs the pending removal to be done.
     pub(super) fn wants_removal_by(&mut self, until: BootInstant) {
         if let Some(removing) = &mut self.removing {
             removing.over_by.get_or_insert(until);
         }
     }
 
-    /// The time has come to take off what was to go.
+    /// Starts the scheduled removal.
     pub(super) fn take_off(&mut self) -> Option<Effect> {
         let removing = self.removing.as_mut()?;
         removing.retry_at = None;
@@ -83,7 +89,8 @@ impl GroupState {
         self.remove_act()
     }
 
-    /// Whether packets that come still are served as by the successor, and no address is to go to another group.
+    /// Lingering requires that late packets are forwarded as the successor would, and that no
+    /// address moves to another group.
     fn may_linger(&self) -> bool {
         let stays = !self.is_leaving && self.kept.is_empty() && self.placed.iter().all(|place| self.is_of_the_rules(place));
         stays && self.order.packets == Packets::Forward

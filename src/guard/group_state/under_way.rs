@@ -1,22 +1,23 @@
-//! What a group wants of the kernel while the kernel is still at work for it: it asks for one thing at a time, but lets go at once. Pure.
+//! Serialises a group's kernel requests: one at a time, except that a release never waits.
 //!
-//! An installation may be followed by a removal before it is answered, and by nothing else; a removal by nothing. So each answer is to what was asked last, or
-//! is of no interest any more.
+//! Only a removal may follow a pending installation, and nothing may follow a pending removal.
+//! Every completion is therefore either for the latest request or obsolete.
 
 use super::{GroupState, Placement};
 use crate::clock::BootInstant;
 use std::collections::BTreeSet;
 
-/// Why a group is let go that the kernel does not take in time.
-pub(super) const TOO_SLOW: &str = "the kernel has not put it on within a lease";
+/// Release reason when the kernel does not install a group in time.
+pub(super) const TOO_SLOW: &str = "the kernel did not add the VIP within one lease period";
 
 impl GroupState {
-    /// The driver has not put all addresses on before the lease was over with which that was asked for. Another one may run by now.
+    /// The lease expired before the installation finished. It may have been renewed since.
     pub fn install_lapsed(&mut self) {
         self.again |= self.installing.take().is_some();
     }
 
-    /// Where the kernel has not put the addresses on within the first lease, another node may be able to: this one is to let go. Returns whether that is so.
+    /// Gives the group up if the kernel has not installed it within the first lease, since another
+    /// node may succeed. Returns true if so.
     pub fn gives_up(&mut self, now: BootInstant) -> bool {
         let gives_up = self.given_up_at().is_some_and(|at| now >= at);
         if gives_up {
@@ -25,35 +26,37 @@ impl GroupState {
         gives_up
     }
 
-    /// Whether it is not to be held before the kernel has answered.
+    /// Returns true if the group must not be held until the kernel responds.
     pub fn is_given_up(&self) -> bool {
         self.given_up
     }
 
-    /// Where its VIPs are, whatever is being asked of the kernel; `None`: it is not held.
+    /// The installed addresses if the group is held, even while a change is pending.
     pub fn stays_at(&self) -> Option<&BTreeSet<Placement>> {
         self.held.is_some().then_some(&self.placed)
     }
 
-    /// What has stayed from the last holding is to go first, and within the same time.
+    /// Deadline for the first installation. Removing leftovers of the previous hold must fit into
+    /// the same time.
     pub(super) fn given_up_at(&self) -> Option<BootInstant> {
         let installed_by = self.installing.as_ref().map(|installing| installing.until);
         let removed_by = self.removing.filter(|_| self.again).and_then(|removing| removing.over_by);
         installed_by.or(removed_by).filter(|_| self.held.is_none() && !self.given_up)
     }
 
-    /// Whether the kernel has yet to answer.
+    /// Returns true while a kernel request is pending.
     pub fn is_under_way(&self) -> bool {
         self.installing.is_some() || self.removing.is_some_and(|removing| removing.retry_at.is_none())
     }
 
-    /// When the kernel is to be asked for an installation that no step of the holder side wants by itself.
+    /// Time of an installation that is needed regardless of holder events.
     pub(super) fn install_due(&self) -> Option<BootInstant> {
         let due = if self.again { Some(BootInstant::default()) } else { self.stale_due };
         due.filter(|_| !self.is_under_way())
     }
 
-    /// The lease was won or renewed meanwhile; `goes_on`: what is here by fallback stays.
+    /// Records a lease won or renewed while a request is pending. `upgraded` means that a fallback
+    /// hold became this lease.
     pub(super) fn install_later(&mut self, until: BootInstant, goes_on: bool, epoch: u64) {
         self.again |= goes_on || !self.outlasts(until);
         self.wants_removal_by(until);

@@ -1,4 +1,4 @@
-//! A virtual router of this node, with what its driver has to know beside the protocol. Pure.
+//! Wraps the VRRP state machine with signatures, sync groups and diagnosis of misconfigured peers.
 
 use crate::{
     clock::BootInstant,
@@ -15,138 +15,135 @@ use std::{
     time::Duration,
 };
 
-/// Of so many other routers with the same id it is remembered what is wrong with them.
+/// Number of mismatched routers with the same VRID that are tracked.
 const MOST_STRANGERS: usize = 8;
-/// …for so long after they were last heard. The longest interval of VRRP is 255 s, and rarely used.
+/// A mismatch is forgotten this long after the last advertisement. VRRP allows intervals up to 255
+/// s, but they are rare.
 const STRANGER: Duration = Duration::from_secs(60);
-/// A router that hears this Master, which is better, is Master no more after its next advertisement or the one after that. One that says so more often is deaf.
+/// A lower-priority Master steps down within two advertisements if it receives ours. More claims
+/// than this mean that it does not.
 const MOST_CLAIMS: u32 = 3;
-/// Where others cannot be heard, that is tried again after so long.
+/// Retry interval while advertisements cannot be received.
 const LISTEN_AGAIN: Duration = Duration::from_secs(1);
 
-/// What to do about a router that was not set up for this group, or otherwise.
-const OTHER_SETTINGS: &str = "give one of them another id, or both the same settings";
-/// What to do about one that does not hear this node.
-const FIREWALLS: &str = "let IP protocol 112 through the firewalls of both";
-/// The same where advertisements are signed: it may hear this node and not believe it.
-const FIREWALLS_AND_KEYS: &str = "let IP protocol 112 through the firewalls of both, and have both sign by the same keys";
+/// Remedy for a router with different settings.
+const OTHER_SETTINGS: &str = "change one of the ids, or use the same settings on both";
+/// Remedy for a router that does not receive this node's advertisements.
+const FIREWALLS: &str = "allow IP protocol 112 in both firewalls";
+/// The same for signed advertisements, which it may receive but reject.
+const FIREWALLS_AND_KEYS: &str = "allow IP protocol 112 in both firewalls, and sign with the same keys on both";
 
-/// An advertisement as it came in.
+/// A received advertisement.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct HeardAdvertisement {
-    /// On this interface.
     pub interface: String,
-    /// From there.
     pub source: IpAddr,
-    /// To all routers of the network, and not to this one alone.
+    /// True if it was multicast.
     pub to_all: bool,
-    /// For the virtual router with this id.
     pub vrid: u8,
-    /// What it says, and as it came if it is signed; or why it cannot be read.
+    /// The content and, if signed, the raw message; or the decoding error.
     pub said: Result<(Advertisement, Option<SignedMessage>), WireError>,
 }
 
-/// What happened to a virtual router.
+/// An input of a group's virtual router.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum VrrpEvent {
-    /// It may be due, or may take part now, or no more.
+    /// A deadline may have passed, or eligibility may have changed.
     Look,
-    /// Another router was heard.
     Heard(HeardAdvertisement),
-    /// The kernel has refused the addresses.
+    /// The kernel rejected the addresses.
     InstallFailed,
-    /// The addresses are off the interface.
+    /// The addresses were removed.
     Removed,
-    /// A group that moves with this one is not MASTER, and cannot become so now.
+    /// Another group in the sync group is not MASTER and cannot become MASTER now.
     StepBack,
-    /// An administrator, or a director that is fitter, wants another router to have the group.
+    /// An operator or a fitter director requested a switchover.
     GiveWay,
     /// An advertisement could not be sent.
     Unsent {
-        /// There.
         to: Vec<IpAddr>,
-        /// What the kernel said.
+        /// The kernel's error.
         why: String,
     },
 }
 
-/// What a virtual router may do.
+/// The conditions for taking part in VRRP.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Part {
-    /// How fit this node is for the group; `None`: it is to have no part in it now.
+    /// This node's fitness, or `None` if it must not take part now.
     pub may: Option<Fitness>,
-    /// The address from which it speaks; `None`: the interface has none.
+    /// Source address for advertisements, if the interface has one.
     pub source: Option<IpAddr>,
-    /// Whether other routers can be heard.
+    /// True if advertisements can be received.
     pub hears: bool,
 }
 
-/// See the file's first line.
+/// The virtual router of one group.
 #[derive(Clone, Debug)]
 pub struct VirtualRouter {
     pub(super) router: Router,
     pub(super) source: IpAddr,
-    /// Its priority, as it was last worked out.
+    /// The effective priority, as last computed.
     pub(super) priority: u8,
-    /// While it is Master: when others may have taken over.
+    /// As Master: time by which others may have taken over.
     pub(super) until: Option<BootInstant>,
-    /// It is to say that it gives up as soon as the addresses are off.
+    /// Advertise priority 0 once the addresses are removed.
     pub(super) resigns: bool,
-    /// While it is Backup: whom it hears.
+    /// As Backup: the current Master.
     pub(super) master: Option<IpAddr>,
     pub(super) strangers: BTreeMap<IpAddr, Stranger>,
-    /// When all groups that move with this one can be MASTER; `None`: one of them takes no part.
+    /// Time from which the whole sync group can be MASTER. `None` if a member is down.
     pub(super) all_ready: Option<BootInstant>,
-    /// It has been told that this is not so.
+    /// A `StepBack` event is already queued.
     pub(super) steps_back: bool,
-    /// It would take part if it could hear the others; that is looked at again then.
+    /// Retry time while it is eligible but cannot receive advertisements.
     pub(super) listens_again: Option<BootInstant>,
-    /// Its last advertisement did not go out.
+    /// Set if the last advertisement could not be sent.
     pub(super) unsent: Option<Unsent>,
-    /// While it is Master: another one, which has a lower priority.
+    /// As Master: another Master with a lower priority.
     rival: Option<Rival>,
-    /// How often there was one.
+    /// Number of times that such a Master appeared.
     pub(super) rivals: u32,
-    /// One that is heard before that time is no new one.
+    /// A lower-priority Master seen before this time is not counted again.
     rivals_until: BootInstant,
-    /// The number of the last advertisement that it has signed.
+    /// Sequence number of the last signed advertisement.
     pub(super) signed: Option<Sequence>,
-    /// Those of others.
+    /// Sequence numbers of other routers.
     marks: ReplayMarks,
 }
 
-/// An advertisement that could not be sent.
+/// A failure to send an advertisement.
 #[derive(Clone, Debug)]
 pub(super) struct Unsent {
     pub(super) why: String,
     pub(super) at: BootInstant,
 }
 
-/// See [`VirtualRouter`].
+/// Another Master with a lower priority.
 #[derive(Clone, Copy, Debug)]
 struct Rival {
     source: IpAddr,
-    /// How often it has said that it is Master.
+    /// Number of advertisements received from it.
     claims: u32,
-    /// It has gone if it says nothing until then.
+    /// It is considered gone at this time.
     until: BootInstant,
 }
 
-/// Another router with the same id that does not go together with this one.
+/// Another router with the same VRID and incompatible settings.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Stranger {
     pub(super) why: &'static str,
-    /// What to do about it.
     pub(super) remedy: &'static str,
     heard: BootInstant,
 }
 
 impl VirtualRouter {
-    /// `None`: the group is held by lease, or the rules say of it what no virtual router can do, which their reader refuses.
+    /// Returns `None` for a leased group, or for invalid settings, which the cluster file parser
+    /// rejects.
     pub fn of(order: &GroupOrder) -> Option<Self> {
         let instance = order.group.vrrp.as_ref()?;
         let settings = settings_of(instance, order)?;
-        // It is told before it starts.
+        // The real source is set before startup.
         let source = if settings.addresses()[0].is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
         let router = Router::new(settings, source);
         Some(Self {
@@ -169,7 +166,7 @@ impl VirtualRouter {
         })
     }
 
-    /// The rules say something else of the group, which is held by VRRP as before.
+    /// Applies a changed configuration that still uses VRRP.
     pub fn set_order(&mut self, order: &GroupOrder) {
         let Some(instance) = &order.group.vrrp else { return };
         self.all_ready = Self::moves_alone(instance);
@@ -178,17 +175,17 @@ impl VirtualRouter {
         }
     }
 
-    /// A group that moves with no other waits for none.
+    /// A group outside a sync group is always ready.
     fn moves_alone(instance: &VrrpInstance) -> Option<BootInstant> {
         instance.sync.is_none().then(BootInstant::default)
     }
 
-    /// Whether it may become MASTER as soon as its own timer has ended, or is it.
+    /// Returns true if it is MASTER, or may become MASTER when its own timer ends.
     pub(super) fn may_lead(&self, now: BootInstant) -> bool {
         self.router.state() == RouterState::Master || self.all_ready.is_some_and(|at| now >= at)
     }
 
-    /// What it is told before everything else: as what it speaks, and whether it takes part.
+    /// Returns the events that precede every step: source, priority, and startup or shutdown.
     pub(super) fn prepare(&mut self, part: Part, order: &GroupOrder, now: BootInstant) -> Vec<RouterEvent> {
         self.listens_again = None;
         let is_ipv4 = self.router.settings().addresses()[0].is_ipv4();
@@ -197,14 +194,15 @@ impl VirtualRouter {
         };
         (self.source, self.priority) = (source, order.priority.at(fitness));
         if !part.hears && self.router.state() != RouterState::Master {
-            // It would take every master for dead.
+            // Without receiving, it would declare every Master down.
             self.listens_again = Some(now + LISTEN_AGAIN);
             return vec![RouterEvent::Shutdown];
         }
         vec![RouterEvent::SourceIs(source), RouterEvent::PriorityIs(self.priority), RouterEvent::Startup { preempt_now: false }]
     }
 
-    /// What is wrong with the signature of what it has heard; `None` also where the group's advertisements are not signed.
+    /// Verifies a received advertisement. Returns `None` if it is valid or signing is not
+    /// configured.
     pub(super) fn flaw(
         &mut self,
         signed: Option<&SignedMessage>,
@@ -216,7 +214,8 @@ impl VirtualRouter {
         flaw(signed, source, hmac, &mut self.marks, unix)
     }
 
-    /// Takes note of whom it has heard. `flaw`, `discarded`: why it does not listen to that.
+    /// Records the sender as Master or as mismatched. `problem` and `discarded` are the reasons for
+    /// ignoring it, if any.
     pub(super) fn note(
         &mut self,
         source: IpAddr,
@@ -230,21 +229,21 @@ impl VirtualRouter {
         let has_others = of(&advertisement.addresses) != of(self.router.settings().addresses());
         let is_signed = order.group.vrrp.as_ref().is_some_and(|instance| instance.hmac.is_some());
         let found = match (discarded, flaw) {
-            (Some(DiscardReason::Version), _) => Some(("speaks another version of VRRP", OTHER_SETTINGS)),
-            (Some(DiscardReason::Authentication), _) => Some(("has another password, or none", OTHER_SETTINGS)),
+            (Some(DiscardReason::Version), _) => Some(("uses a different VRRP version", OTHER_SETTINGS)),
+            (Some(DiscardReason::Authentication), _) => Some(("has a different password, or none", OTHER_SETTINGS)),
             (Some(DiscardReason::Interval), _) => {
-                Some(("advertises in another interval, which version 2 does not allow", OTHER_SETTINGS))
+                Some(("uses a different advertisement interval, which version 2 does not allow", OTHER_SETTINGS))
             }
             (Some(DiscardReason::OwnAddress), _) => Some(("sends from this node's own address", OTHER_SETTINGS)),
-            // It is none of this virtual router.
+            // It belongs to a different virtual router.
             (Some(DiscardReason::Vrid | DiscardReason::Family), _) => return,
             (None, Some(flaw)) if flaw != SignatureFlaw::Tolerated => Some(of_flaw(flaw)),
-            (None, _) if has_others => Some(("advertises other addresses", OTHER_SETTINGS)),
+            (None, _) if has_others => Some(("advertises different addresses", OTHER_SETTINGS)),
             (None, _) if advertisement.priority == OWNER && self.router.settings().is_owner() => {
-                Some(("has the priority 255 as this node has, which is for one router alone", "give one of them a lower one"))
+                Some(("also has priority 255, which only one router may have", "lower one of the priorities"))
             }
             (None, _) if self.does_not_hear(source, advertisement, now) => Some((
-                "goes on as MASTER though this node is MASTER with a higher priority, which it does not hear",
+                "stays MASTER with a lower priority, so it does not receive this node's advertisements",
                 if is_signed { FIREWALLS_AND_KEYS } else { FIREWALLS },
             )),
             (None, flaw) => flaw.map(of_flaw),
@@ -258,7 +257,7 @@ impl VirtualRouter {
         }
     }
 
-    /// Takes note of one that has its id, and whose advertisement cannot be read.
+    /// Records a malformed advertisement with this router's VRID.
     pub(super) fn cannot_read(&mut self, source: IpAddr, why: WireError, now: BootInstant) {
         self.remember(source, of_unread(why), OTHER_SETTINGS, now);
     }
@@ -269,13 +268,14 @@ impl VirtualRouter {
         }
     }
 
-    /// It stays Master, and another one has not heard it before. Whoever goes on so is counted once.
+    /// Counts a lower-priority Master, once per appearance.
     pub(super) fn meets_rival(&mut self, heard: &Advertisement, now: BootInstant) {
         self.rivals = self.rivals.saturating_add(u32::from(now >= self.rivals_until));
         self.rivals_until = now + heard.interval * 3;
     }
 
-    /// Whether another Master, whose advertisement has not ended this one, is so in spite of all that this one has sent.
+    /// Returns true if a lower-priority Master keeps advertising despite this router's
+    /// advertisements.
     fn does_not_hear(&mut self, source: IpAddr, heard: &Advertisement, now: BootInstant) -> bool {
         if self.router.state() != RouterState::Master || heard.priority == RESIGNS {
             return false;
@@ -289,10 +289,10 @@ impl VirtualRouter {
         claims > MOST_CLAIMS
     }
 
-    /// Routers that have not been heard for long. What is not sent any more is no trouble either.
+    /// Expires old mismatches and send failures.
     pub(super) fn forget(&mut self, now: BootInstant) {
         let state = self.router.state();
-        // A virtual router that is down hears of nothing for long, and would never forget.
+        // A router that is down is rarely stepped, so its entries would never expire.
         self.strangers.retain(|_, stranger| state != RouterState::Down && now < stranger.heard + STRANGER);
         self.unsent.take_if(|unsent| match state {
             RouterState::Master => false,
@@ -302,43 +302,45 @@ impl VirtualRouter {
     }
 }
 
-/// `None`: no virtual router can be so. An owner is one by its settings; the others are told their priority again and again.
+/// Returns `None` for invalid settings. Only the owner's priority is fixed here; others are set on
+/// every step.
 fn settings_of(instance: &VrrpInstance, order: &GroupOrder) -> Option<RouterSettings> {
     let settings = router_settings(instance, advertised(&order.group)).ok()?;
     if order.priority.is_owner() { settings.with_priority(OWNER).ok() } else { Some(settings) }
 }
 
-/// What a router does whose advertisements cannot be read. Numbers that it chooses are left out: each would be another line in the log.
+/// Describes a router with malformed advertisements. Omits values that the sender controls, since
+/// each would make a new log line.
 fn of_unread(why: WireError) -> &'static str {
     match why {
-        WireError::HopLimit(_) => "sends with another TTL or hop limit than 255, as if from another network",
-        WireError::Short { .. } => "sends what is too short for VRRP, as CARP does",
-        WireError::Version(_) => "speaks a version of VRRP that is not known here",
-        WireError::Authentication(_) => "has a kind of authentication that is not known here",
+        WireError::HopLimit(_) => "sends with a TTL or hop limit other than 255, as if from another network",
+        WireError::Short { .. } => "sends packets too short for VRRP, as CARP does",
+        WireError::Version(_) => "uses an unsupported VRRP version",
+        WireError::Authentication(_) => "uses an unsupported authentication type",
         WireError::Checksum => "sends wrong checksums",
         WireError::NoAddress => "advertises no address",
-        WireError::Interval => "advertises in an interval of 0",
-        WireError::Type(_) | WireError::Vrid | WireError::Families => "sends what is no advertisement",
+        WireError::Interval => "advertises an interval of 0",
+        WireError::Type(_) | WireError::Vrid | WireError::Families => "sends invalid advertisements",
     }
 }
 
-/// What a router with such a signature does, and what is to be done about it.
+/// Describes a router with a signature problem, and the remedy.
 fn of_flaw(flaw: SignatureFlaw) -> (&'static str, &'static str) {
     match flaw {
         SignatureFlaw::Tolerated => (
             "does not sign its advertisements, which `mode = \"permissive\"` tolerates",
-            "give it the keys before you say `enforce`",
+            "give it the keys before switching to `enforce`",
         ),
-        SignatureFlaw::Missing => ("does not sign its advertisements", "give it the keys, or another id"),
-        SignatureFlaw::Scheme => ("signs in a way that is not known here", OTHER_SETTINGS),
-        SignatureFlaw::KeyId => ("signs by a key whose id is not among `keys`", "give both the same keys"),
+        SignatureFlaw::Missing => ("does not sign its advertisements", "give it the keys, or a different id"),
+        SignatureFlaw::Scheme => ("uses an unsupported signature scheme", OTHER_SETTINGS),
+        SignatureFlaw::KeyId => ("signs with a key id that is not in `keys`", "use the same keys on both"),
         SignatureFlaw::Wrong => {
-            ("signs by another key, or as keepalived before 2.4.2 did", "give both the same keys, and it a newer keepalived")
+            ("signs with a different key, or runs keepalived older than 2.4.2", "use the same keys on both, or upgrade keepalived")
         }
-        SignatureFlaw::Time => ("signs with a time outside of `time_window`", "set the clocks of both right"),
+        SignatureFlaw::Time => ("signs with a timestamp outside `time_window`", "synchronise both clocks"),
         SignatureFlaw::Replayed => (
-            "repeats itself, or its clock has gone back",
-            "set its clock right, or look for a machine that sends old advertisements in its name",
+            "sends replayed advertisements, or its clock went back",
+            "correct its clock, or look for a host that replays its advertisements",
         ),
     }
 }

@@ -1,4 +1,4 @@
-//! What a group's virtual router is told, and what it wants in terms of interfaces, addresses and advertisements. Pure.
+//! Connects a group's virtual router to the kernel and the network.
 
 use super::{
     GroupState, Wish,
@@ -15,15 +15,15 @@ use crate::{
 use std::{net::IpAddr, time::Duration};
 
 impl GroupState {
-    /// Whether the rules have its holder found by VRRP.
+    /// Returns true if the group uses VRRP instead of a lease.
     pub fn is_by_vrrp(&self) -> bool {
         self.order.group.vrrp.is_some()
     }
 
-    /// Call it with what concerns the virtual router, and after every step of the holder side. `unix` is for signatures.
+    /// Steps the virtual router. Also call this after every holder step. `unix` is for signatures.
     pub fn step_vrrp(&mut self, event: VrrpEvent, part: Part, now: BootInstant, unix: Duration) -> Vec<Wish> {
         let Some(mut virtual_router) = self.virtual_router.take() else { return Vec::new() };
-        // What the holder side has yet to take off comes first.
+        // The holder's startup removal must finish first.
         let part = Part { may: part.may.filter(|_| self.holder.state() == HolderState::Idle), ..part };
         let mut wishes = Vec::new();
         if event == VrrpEvent::Removed && std::mem::take(&mut virtual_router.resigns) {
@@ -90,7 +90,6 @@ impl GroupState {
         wishes
     }
 
-    /// When the virtual router is due.
     pub fn vrrp_deadline(&self) -> Option<BootInstant> {
         let VirtualRouter { router, all_ready, listens_again, .. } = self.virtual_router.as_ref()?;
         match router.state() {
@@ -100,12 +99,13 @@ impl GroupState {
         }
     }
 
-    /// Its virtual router; `None`: it is held by lease.
+    /// Returns `None` for a leased group.
     pub fn router(&self) -> Option<&Router> {
         self.virtual_router.as_ref().map(|virtual_router| &virtual_router.router)
     }
 
-    /// When all groups that move with it can be MASTER; `None`: one of them takes no part. Returns whether it is to be told to step back.
+    /// Sets the time from which the whole sync group can be MASTER (`None` if a member is down).
+    /// Returns true if this group must step back.
     pub fn all_are_ready(&mut self, at: Option<BootInstant>, now: BootInstant) -> bool {
         let Some(virtual_router) = &mut self.virtual_router else { return false };
         virtual_router.all_ready = at;
@@ -113,19 +113,19 @@ impl GroupState {
         is_alone && !std::mem::replace(&mut virtual_router.steps_back, true)
     }
 
-    /// The interface on which it is advertised, and whether by IPv4; `None`: it is held by lease.
+    /// The VRRP interface and whether it uses IPv4. `None` for a leased group.
     pub fn vrrp_link(&self) -> Option<(&str, bool)> {
         let virtual_router = self.virtual_router.as_ref()?;
         Some((&self.order.group.interface, virtual_router.source.is_ipv4()))
     }
 
-    /// The interface on which it listens for other routers, and whether by IPv4; `None`: it has no part in VRRP now.
+    /// Like `vrrp_link`, but only while the router needs advertisements.
     pub fn listens_on(&self) -> Option<(&str, bool)> {
         let VirtualRouter { router, listens_again, .. } = self.virtual_router.as_ref()?;
         self.vrrp_link().filter(|_| router.state() != RouterState::Down || listens_again.is_some())
     }
 
-    /// Whether an advertisement is for its virtual router.
+    /// Returns true if an advertisement is for this group's virtual router.
     pub fn concerns(&self, heard: &HeardAdvertisement) -> bool {
         let Some((instance, virtual_router)) = self.order.group.vrrp.as_ref().zip(self.virtual_router.as_ref()) else {
             return false;
@@ -136,14 +136,14 @@ impl GroupState {
         is_here && from_whom_it_hears && heard.vrid == *vrid
     }
 
-    /// That its own advertisements do not go out, in one line.
+    /// The problem to report if advertisements cannot be sent.
     pub fn unsent(&self) -> Option<GuardProblem> {
         let Unsent { why, .. } = self.virtual_router.as_ref()?.unsent.as_ref()?;
         let (group, interface) = (&self.order.group.name, &self.order.group.interface);
         Some(GuardProblem::VrrpUnsent { group: group.clone(), interface: interface.clone(), error: why.clone() })
     }
 
-    /// What is wrong with other routers that have its id, one line each.
+    /// The problems to report about other routers with this VRID.
     pub fn strangers(&self) -> impl Iterator<Item = GuardProblem> {
         let router = self.virtual_router.iter().flat_map(|router| &router.strangers);
         let (group, interface) = (&self.order.group.name, &self.order.group.interface);
@@ -158,31 +158,31 @@ impl GroupState {
         })
     }
 
-    /// Whether it is Master, or Backup to whom, and how often it has met a lower Master; `None`: it has no part in VRRP now.
+    /// Priority, state, current Master and rival count. `None` for a leased group.
     pub(super) fn vrrp_standing(&self) -> Option<(u8, RouterState, Option<IpAddr>, u32)> {
         let VirtualRouter { router, priority, master, rivals, .. } = self.virtual_router.as_ref()?;
         Some((*priority, router.state(), *master, *rivals))
     }
 
-    /// Until when this node has the group by VRRP.
+    /// Expiry of the current VRRP hold.
     pub(super) fn vrrp_until(&self) -> Option<BootInstant> {
         self.virtual_router.as_ref()?.until
     }
 
-    /// Nothing of it is on an interface.
+    /// Returns true if there is no running virtual router.
     pub(super) fn vrrp_is_at_rest(&self) -> bool {
         self.virtual_router.as_ref().is_none_or(|router| router.router.state() == RouterState::Down)
     }
 
     fn of_router(&mut self, effect: RouterEffect, virtual_router: &mut VirtualRouter, unix: Duration) -> Option<Wish> {
         match effect {
-            // Others take the addresses when they hear that: the kernel takes them off first.
+            // Priority 0 makes others take over, so it waits until the addresses are removed.
             RouterEffect::Send { priority: RESIGNS } if self.removing.is_some() => {
                 virtual_router.resigns = true;
                 None
             }
             RouterEffect::Send { priority } => {
-                // If this one does not go out either, that is told at once.
+                // If this send fails too, the failure is reported again immediately.
                 (virtual_router.resigns, virtual_router.unsent) = (false, None);
                 self.advertise(virtual_router, priority, unix)
             }

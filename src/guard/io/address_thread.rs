@@ -1,5 +1,5 @@
-//! Puts VIPs on interfaces and takes them off by a thread of its own, since the kernel keeps such a request waiting as long as something else has its
-//! `rtnl_lock`; and logs every VIP that comes and goes.
+//! Adds and removes VIPs on a dedicated thread, because these requests block while another program
+//! holds the kernel's `rtnl_lock`. Logs every VIP change.
 
 use super::{
     kernel_thread::{Answers, Done, start},
@@ -31,32 +31,31 @@ use crate::{
 use std::{collections::BTreeSet, mem::take, net::IpAddr, time::Duration};
 use tokio::{runtime::Runtime, sync::oneshot};
 
-/// What the thread is asked for.
+/// A request to the address thread.
 #[derive(Debug)]
 pub enum Request {
-    /// [`Effect::Install`] or [`Effect::Remove`]; answered with [`Done::Effect`].
+    /// [`Effect::Install`] or [`Effect::Remove`].
     Effect {
-        /// Which request this is.
+        /// Sequence number, returned in the completion.
         number: u64,
-        /// What is to be done.
         effect: Effect,
-        /// The kernel is to keep what is put on for so long beyond the lease, if it is not told more.
+        /// Extra address lifetime beyond the lease.
         spare: Duration,
     },
-    /// Take off what somebody else has put there; answered with [`Done::Stray`].
+    /// Remove an address that another program added.
     Stray(Stray),
-    /// List interfaces and addresses; answered with [`Done::Listed`].
+    /// Dump all interfaces and addresses.
     List,
-    /// Take off what an earlier guard has left.
+    /// Remove a previous guard's leftovers.
     Sweep(Placed, oneshot::Sender<Result<(), AddressError>>),
-    /// Take off what is left when nobody will try again.
+    /// Remove the remaining addresses in a final attempt.
     TakeOff(BTreeSet<Placement>, oneshot::Sender<Result<(), AddressError>>),
 }
 
-/// Starts the thread. `runtime` serves the netlink socket of `addresses`, and nothing else.
+/// Starts the thread. `runtime` drives only the netlink socket of `addresses`.
 ///
 /// # Errors
-/// There is no thread to be had.
+/// Fails if the thread cannot be spawned.
 pub fn start_addresses(
     runtime: Runtime,
     addresses: Addresses,
@@ -73,7 +72,7 @@ pub fn start_addresses(
     };
     start("guard-addresses", answers, move |answers| {
         loop {
-            // Addresses come first, so all else is seen to while nothing is asked for.
+            // Addresses have priority. Routes and links are handled only while the queue is empty.
             let request =
                 if placer.has_rest() { requests.change(KernelQueue::take) } else { Some(requests.wait(KernelQueue::take)) };
             let Some(request) = request else {
@@ -82,14 +81,14 @@ pub fn start_addresses(
             };
             let done = runtime.block_on(placer.answer(request));
             let put_back = take(&mut placer.put_back).into_iter().map(Done::PutBack);
-            // Answers are given outside of the runtime, where they may wait.
+            // Send outside the runtime, where blocking is allowed.
             done.into_iter().chain(put_back).for_each(|done| answers.give(done));
         }
     })?;
     Ok(mailbox)
 }
 
-/// What may fail of a group.
+/// The operation that failed, for log throttling.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Doing {
     Taking,
@@ -100,27 +99,26 @@ struct Placer {
     addresses: Addresses,
     links: VirtualLinks,
     routing: Routing,
-    /// What fails again and again, so that it is said once and then counted.
+    /// Throttles repeated failures in the log.
     failing: Repeats<(VipName, Doing)>,
-    /// What somebody else had done, to be told after the answer.
+    /// Drift to report after the completion.
     put_back: Vec<AddressDrift>,
 }
 
-/// How a holding is named in the log.
+/// Log fields of an installation.
 struct Holding {
     epoch: u64,
-    /// It begins.
     fresh: bool,
     by: HeldBy,
 }
 
 impl Placer {
-    /// Whether there are routes or rules to be seen to, or links that are of no more use.
+    /// Returns true if routes, rules or unused links need work.
     fn has_rest(&self) -> bool {
         self.routing.is_due() || self.links.has_unused()
     }
 
-    /// One of them.
+    /// Does one piece of that work.
     async fn settle_one(&mut self) {
         if self.routing.is_due() {
             self.routing.settle_one(&self.addresses).await;
@@ -153,7 +151,7 @@ impl Placer {
                 let gone = if matches!(event, LeaseEvent::Removed(_)) { places } else { BTreeSet::new() };
                 Some(Done::Effect { number, event, gone, is_routine: false })
             }
-            // These are no business of the kernel's addresses, and the loop does them itself.
+            // The event loop handles these itself.
             Request::Effect {
                 effect:
                     Effect::Send { .. }
@@ -169,7 +167,7 @@ impl Placer {
                 Some(Done::Stray(stray, result))
             }
             Request::List => Some(Done::Listed(changes::list().map_err(|error| with_sources(&error)))),
-            // Who asked for these waits, or the process is about to end.
+            // A failed send means that the process is exiting.
             Request::Sweep(noted, answer) => {
                 let _ = answer.send(sweep(&self.addresses, &noted).await.map(drop));
                 None
@@ -214,8 +212,8 @@ impl Placer {
         };
         if !missing.is_empty() {
             let places = listed(missing);
-            tracing::warn!(vip = %group, epoch, places, drifted = true, "somebody else removed the vip, put back");
-            self.put_back.push(AddressDrift { step: format!("put {places}"), found: "nothing".to_owned() });
+            tracing::warn!(vip = %group, epoch, places, drifted = true, "restored a VIP that another program removed");
+            self.put_back.push(AddressDrift { step: format!("add {places}"), found: "nothing".to_owned() });
             self.routing.was_put_back(&group);
         }
         match put_on {
@@ -223,7 +221,7 @@ impl Placer {
             Err(error) => {
                 let (why, about) = (with_sources(&error), (group, Doing::Taking));
                 if let Some(times) = self.failing.due(&about, &why, BootClock.now()) {
-                    tracing::error!(vip = %about.0, error = why, times, "cannot take vip, trying again");
+                    tracing::error!(vip = %about.0, error = why, times, "cannot add the VIP; retrying");
                 }
                 return LeaseEvent::InstallFailed { group: about.0, why };
             }
@@ -234,18 +232,18 @@ impl Placer {
             let install_us = micros(BootClock.now() - begun);
             match by {
                 HeldBy::Fallback => {
-                    tracing::warn!(vip = %group, places = %listed(as_text(places)), install_us, "vip taken by fallback, without a majority of the voters")
+                    tracing::warn!(vip = %group, places = %listed(as_text(places)), install_us, "VIP acquired in fallback mode, without quorum")
                 }
                 HeldBy::Vrrp => {
-                    tracing::info!(vip = %group, places = %listed(as_text(places)), install_us, "vip taken by vrrp, this node is master")
+                    tracing::info!(vip = %group, places = %listed(as_text(places)), install_us, "VIP acquired as VRRP master")
                 }
-                HeldBy::Lease => tracing::info!(vip = %group, epoch, places = %listed(as_text(places)), install_us, "vip taken"),
+                HeldBy::Lease => tracing::info!(vip = %group, epoch, places = %listed(as_text(places)), install_us, "VIP acquired"),
             }
         }
         LeaseEvent::Installed { group, lasts: begun + lifetime(valid_lft), left }
     }
 
-    /// What may be left of it.
+    /// Returns the addresses that may remain.
     async fn take_off_stale(&mut self, group: &VipName, stale: &BTreeSet<Placement>) -> BTreeSet<Placement> {
         let about = (group.clone(), Doing::LettingGo);
         match self.take_off(stale).await {
@@ -253,7 +251,7 @@ impl Placer {
             Err(error) => {
                 let why = with_sources(&error);
                 if let Some(times) = self.failing.due(&about, &why, BootClock.now()) {
-                    tracing::error!(vip = %group, error = why, times, "cannot take off a former address, trying again");
+                    tracing::error!(vip = %group, error = why, times, "cannot remove a former VIP address; retrying");
                 }
                 stale.clone()
             }
@@ -271,7 +269,7 @@ impl Placer {
         if let Err(error) = self.take_off(places).await {
             let (error, about) = (with_sources(&error), (group, Doing::LettingGo));
             if let Some(times) = self.failing.due(&about, &error, BootClock.now()) {
-                tracing::error!(vip = %about.0, epoch, why, error, times, "cannot let go of vip, trying again");
+                tracing::error!(vip = %about.0, epoch, why, error, times, "cannot remove the VIP; retrying");
             }
             return LeaseEvent::RemovalFailed(about.0);
         }
@@ -280,17 +278,17 @@ impl Placer {
         self.failing.over(&(group.clone(), Doing::LettingGo));
         match epoch {
             Some(epoch) if places.is_empty() => {
-                tracing::info!(vip = %group, epoch, why, "vip group let go, no address goes with it");
+                tracing::info!(vip = %group, epoch, why, "VIP group released; no addresses to remove");
             }
             Some(epoch) => {
-                tracing::info!(vip = %group, epoch, why, places = %listed(as_text(places)), removal_us, page_faults, "vip let go")
+                tracing::info!(vip = %group, epoch, why, places = %listed(as_text(places)), removal_us, page_faults, "VIP released")
             }
-            None => tracing::debug!(vip = %group, why, removal_us, "vip is not here"),
+            None => tracing::debug!(vip = %group, why, removal_us, "VIP confirmed absent"),
         }
         LeaseEvent::Removed(group)
     }
 
-    /// Tries all, whatever becomes of one; an error, if there was any.
+    /// Tries every address, even after an error.
     async fn take_off(&mut self, places: &BTreeSet<Placement>) -> Result<(), AddressError> {
         self.addresses.remove_all(self.links.places(places)).await?;
         self.links.forget(places);

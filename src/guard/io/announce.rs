@@ -1,4 +1,4 @@
-//! Sends ARP announcements and neighbour advertisements from an interface's own address.
+//! Sends gratuitous ARP and neighbour advertisements.
 
 use crate::{
     clock::{BootClock, BootInstant, Clock},
@@ -21,21 +21,20 @@ use std::{
     net::IpAddr,
 };
 
-/// Announces what waits when it is due.
+/// Sends queued announcements when they are due.
 #[derive(Debug, Default)]
 pub struct Announcer {
-    /// What waits.
     pub waiting: Announcements,
-    /// The VIPs that have another Ethernet address than their interface.
+    /// VIPs with a virtual MAC address.
     macs: BTreeMap<IpAddr, Mac>,
-    /// By interface.
+    /// Log throttles by interface.
     failing: Repeats<String>,
-    /// Opened for the first announcement: a guard that announces nothing has no raw socket.
+    /// Opened on first use, so that a guard that announces nothing has no raw socket.
     socket: Option<PacketSocket>,
 }
 
 impl Announcer {
-    /// These VIPs are on their interfaces, or on `link`, and are announced so from now on.
+    /// Records which MAC to announce for these VIPs: that of `link`, or else the interface's.
     pub fn places_are(&mut self, places: &BTreeSet<Placement>, link: Option<&VirtualLink>) {
         for place in places {
             match link.filter(|link| link.has(place)) {
@@ -45,7 +44,7 @@ impl Announcer {
         }
     }
 
-    /// Announces these VIPs, which are on their interfaces, at once, or as soon as those before them leave room.
+    /// Announces installed VIPs as soon as the rate limit allows.
     pub fn put<'a>(&mut self, places: impl IntoIterator<Item = &'a Placement>) {
         self.waiting.put(places);
         self.send_due();
@@ -53,7 +52,7 @@ impl Announcer {
 
     /// Does not block.
     pub fn send_due(&mut self) {
-        // The clock is read only where something waits.
+        // Read the clock only if something is queued.
         let Some(due) = self.deadline().map(|_| self.waiting.take_due(BootClock.now())) else { return };
         for (interface, vips) in due {
             match self.announce(&interface, &vips) {
@@ -62,19 +61,17 @@ impl Announcer {
                 }
                 Err(error) => {
                     if let Some(times) = self.failing.due(&interface, &error.to_string(), BootClock.now()) {
-                        tracing::warn!(interface, vips = vips.len(), %error, times, "cannot announce");
+                        tracing::warn!(interface, vips = vips.len(), %error, times, "cannot announce VIPs");
                     }
                 }
             }
         }
     }
 
-    /// When something is due; `None`: nothing waits.
     pub fn deadline(&self) -> Option<BootInstant> {
         self.waiting.deadline()
     }
 
-    /// Tells the neighbours on `interface` that `vips` are here.
     fn announce(&mut self, interface: &str, vips: &[IpAddr]) -> io::Result<()> {
         let index = interface_index(interface).map_err(io::Error::other)?;
         let socket = match self.socket.take() {
@@ -82,12 +79,13 @@ impl Announcer {
             None => PacketSocket::open()?,
         };
         let socket = self.socket.insert(socket);
-        // Each time, because the interface may have got another address. Protocol 0: it is given no frames.
+        // Bind every time, because the interface's MAC may have changed. Protocol 0 receives
+        // nothing.
         socket.bind(&link_address(index, 0)?)?;
         let own = hardware_address(socket)?;
         let (arp, ipv6) = (link_address(index, ETH_P_ARP)?, link_address(index, ETH_P_IPV6)?);
         for vip in vips {
-            // A switch learns from the frame itself where that Ethernet address is.
+            // Switches learn the port from the frame's source MAC.
             let mac = self.macs.get(vip).copied().unwrap_or(own);
             match vip {
                 IpAddr::V4(vip) => {

@@ -1,4 +1,4 @@
-//! Asks the neighbours who has an address: by ARP, and for IPv6 by neighbour discovery.
+//! Finds the hosts that answer for an address, by ARP or neighbour discovery.
 
 use crate::{
     guard::{arp, nd},
@@ -20,17 +20,19 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-/// How often an address is asked for that nobody answers for: a frame may be lost.
+/// Attempts per unanswered address, since frames can be lost.
 const ROUNDS: u32 = 3;
-/// For how long answers to a round are waited for. A machine on the same LAN answers within a millisecond or two.
+/// Wait per attempt. A host on the same LAN responds within a millisecond or two.
 const ROUND: Duration = Duration::from_millis(150);
-/// Most frames that are looked at, so that a flood of them keeps nobody.
+/// Limit on frames read, in case of a flood.
 const MOST_FRAMES: usize = 4096;
 
-/// The Ethernet addresses of all machines on the LAN of `interface` that answer for each of `addresses`. Those of IPv6 are left out where the interface has no address
-/// of IPv6 to ask from. Takes 150 ms, and three times as long where one is not answered for.
+/// Returns the MACs of all hosts on `interface`'s LAN that answer for each address. IPv6 addresses
+/// are omitted if the interface has no IPv6 source address. Takes 150 ms, or three times that if an
+/// address is unanswered.
 ///
-/// Nobody learns anything wrong from a question: of IPv4 it has no sender's address in it, of IPv6 the interface's own.
+/// The queries cannot poison caches: IPv4 ones have no sender address, and IPv6 ones use the
+/// interface's own.
 pub async fn answers(interface: &str, addresses: &BTreeSet<IpAddr>) -> io::Result<BTreeMap<IpAddr, BTreeSet<Mac>>> {
     let (mut v4, mut v6) = (BTreeSet::new(), BTreeSet::new());
     for address in addresses {
@@ -56,7 +58,7 @@ async fn by_neighbour_discovery(interface: &str, addresses: &BTreeSet<Ipv6Addr>)
     if addresses.is_empty() {
         return Ok(BTreeMap::new());
     }
-    // The link-local one comes last.
+    // The link-local address sorts last.
     let Some(own) = own_ipv6_addresses(interface)?.pop_last() else { return Ok(BTreeMap::new()) };
     let (socket, to, mac) = neighbour_socket(interface)?;
     ask(socket, (&to, mac), addresses, |address| nd::question(mac, own, address).to_vec(), nd::sender).await
@@ -69,21 +71,22 @@ async fn ask<A: Ord + Copy + Into<IpAddr>>(
     question: impl Fn(A) -> Vec<u8>,
     sender: impl Fn(&[u8]) -> Option<(A, Mac)>,
 ) -> io::Result<BTreeMap<IpAddr, BTreeSet<Mac>>> {
-    // SAFETY: the socket stays open, and is not replaced by another, as long as it is registered.
+    // SAFETY: the socket stays open and is not replaced while it is registered.
     let socket = unsafe { AsyncFd::register(socket) }?;
     let mut found: BTreeMap<A, BTreeSet<Mac>> = addresses.iter().map(|address| (*address, BTreeSet::new())).collect();
     let mut frames = 0;
     for _ in 0..ROUNDS {
         let ends = Instant::now() + ROUND;
         for (address, _) in found.iter().filter(|(_, macs)| macs.is_empty()) {
-            // A full queue is a lost frame.
+            // Treat a full queue as a lost frame.
             if let Err(error) = socket.get_ref().send_to(&question(*address), to)
                 && error.kind() != io::ErrorKind::WouldBlock
             {
                 return Err(error);
             }
         }
-        // To the end of the round, since two may answer. Cancel-safe: a frame that was not taken stays in the socket.
+        // Wait for the whole round, since several hosts may answer. Cancel-safe: unread frames stay
+        // in the socket.
         while frames < MOST_FRAMES
             && let Ok(ready) = timeout_at(ends, socket.readable()).await
         {

@@ -1,5 +1,5 @@
-//! Asks who has certain addresses, to take them, and hears what other machines say of them, without ever waiting: by ARP, and for IPv6 by neighbour discovery. A
-//! packet socket for each of the two on each interface is open only while there is an address to listen for.
+//! Non-blocking ARP and neighbour discovery probes and listeners. A packet socket per interface and
+//! protocol is open only while there is an address to watch.
 
 use super::own_macs::own_macs;
 use crate::{
@@ -20,10 +20,10 @@ use std::{
 };
 use tokio::io::{Interest, unix::AsyncFd};
 
-/// Most frames of an interface that are looked at in one turn: a flood of them delays no deadline by more than that.
+/// Frames read per interface and turn, so that a flood cannot delay deadlines.
 const MOST_FRAMES: usize = 64;
 
-/// By what neighbours are asked for an address.
+/// The address resolution protocol.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Resolution {
     Arp,
@@ -38,10 +38,9 @@ impl Resolution {
     }
 }
 
-/// See the file's first line.
+/// The open listeners.
 #[derive(Debug, Default)]
 pub struct ArpWatch {
-    /// By interface.
     open: BTreeMap<(String, Resolution), Listener>,
     failing: Repeats<(String, Resolution)>,
 }
@@ -51,12 +50,13 @@ struct Listener {
     socket: AsyncFd<PacketSocket>,
     to: SockAddr,
     mac: Mac,
-    /// Of all interfaces of this machine: one of them may be on the same LAN, and answers for an address of another.
+    /// MACs of all local interfaces. Another one may be on the same LAN and answer for this one's
+    /// addresses.
     own: BTreeSet<Mac>,
 }
 
 impl ArpWatch {
-    /// Listens for what is said of these addresses, and for nothing else.
+    /// Listens for exactly these addresses.
     pub fn listen(&mut self, interest: &ArpInterest) {
         let is_of = |vips: &BTreeMap<IpAddr, VipName>, by: Resolution| vips.keys().any(|vip| Resolution::of(vip) == by);
         self.open.retain(|(interface, by), _| interest.get(interface).is_some_and(|vips| is_of(vips, *by)));
@@ -70,7 +70,8 @@ impl ArpWatch {
         }
     }
 
-    /// Asks the neighbours on `interface` who has `vips`. What they answer comes with [`ArpWatch::take`]. Whether they could be asked for all of them.
+    /// Probes for `vips` on `interface`. Responses arrive through [`ArpWatch::take`]. Returns false
+    /// if any probe could not be sent.
     pub fn probe(&mut self, interface: &str, vips: &[IpAddr]) -> bool {
         let probed = Resolution::ALL.map(|by| {
             let mut vips = vips.iter().filter(|vip| Resolution::of(vip) == by).peekable();
@@ -93,17 +94,17 @@ impl ArpWatch {
         probed.is_ok()
     }
 
-    /// Waits until there is something to take; for ever while nothing is listened for. Cancel-safe.
+    /// Waits for a frame; forever if nothing is watched. Cancel-safe.
     pub async fn readable(&self) {
         poll_fn(|context| {
             let is_ready = |listener: &Listener| listener.socket.poll_read_ready(context).is_ready();
-            // Not `any`: each has to know whom to wake.
+            // Not `any`: every socket must register the waker.
             if self.open.values().map(is_ready).filter(|ready| *ready).count() > 0 { Poll::Ready(()) } else { Poll::Pending }
         })
         .await;
     }
 
-    /// What other machines have said of the addresses that are listened for, each thing once.
+    /// Returns other hosts' claims and probes for the watched addresses, deduplicated.
     pub fn take(&mut self, interest: &ArpInterest) -> BTreeSet<(VipName, ArpSeen)> {
         let mut taken = BTreeSet::new();
         let mut broken = Vec::new();
@@ -123,7 +124,7 @@ impl ArpWatch {
         }
         for (at, error) in broken {
             self.open.remove(&at);
-            self.failed(&at, "hear", &error);
+            self.failed(&at, "receive", &error);
         }
         taken
     }
@@ -138,7 +139,7 @@ impl ArpWatch {
     fn failed(&mut self, at: &(String, Resolution), what: &'static str, error: &io::Error) {
         if let Some(times) = self.failing.due(at, &error.to_string(), BootClock.now()) {
             let (interface, by) = at;
-            tracing::warn!(interface, ?by, what, %error, times, "cannot see whether another machine has a vip, trying again");
+            tracing::warn!(interface, ?by, what, %error, times, "cannot probe for other owners of a VIP; retrying");
         }
     }
 }
@@ -151,12 +152,12 @@ impl Listener {
         };
         let mut own = own_macs()?;
         own.insert(mac);
-        // SAFETY: the socket stays open, and is not replaced by another, as long as it is registered.
+        // SAFETY: the socket stays open and is not replaced while it is registered.
         let socket = unsafe { AsyncFd::register_with_interest(socket, Interest::READABLE) }?;
         Ok(Self { socket, to, mac, own })
     }
 
-    /// A full queue is a lost frame.
+    /// Treats a full queue as a lost frame.
     fn probe(&self, vip: IpAddr) -> io::Result<()> {
         let frame = match vip {
             IpAddr::V4(vip) => arp::probe(self.mac, vip).to_vec(),
@@ -168,7 +169,7 @@ impl Listener {
         }
     }
 
-    /// What the next frame says, if it is of another machine.
+    /// Reads one frame and classifies it, unless it came from this machine.
     fn next(&self) -> io::Result<Option<(IpAddr, ArpSeen)>> {
         let mut frame = [0; nd::FRAME_BYTES];
         let read = self.socket.try_io(Interest::READABLE, |socket| (&**socket).read(&mut frame))?;

@@ -1,4 +1,4 @@
-//! The guard as the worker sees it: the other end of the socketpair.
+//! The worker's end of the socket pair to the guard.
 
 use crate::{
     base::io::inherit,
@@ -32,69 +32,69 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use zeroize::Zeroizing;
 
-/// The environment variable that tells the worker the number of its end of the socketpair.
+/// Environment variable with the worker's file descriptor of the socket pair.
 pub const GUARD_FD: &str = "LVS_AGENT_GUARD_FD";
 
-/// Orders not yet written. The guard reads at once; one that lets so many pile up is stuck.
+/// Queue depth towards the guard. The guard reads promptly, so a full queue means that it is stuck.
 const ORDERS_QUEUED: usize = 256;
-/// Changes by other programs that nobody has written down yet. Of more than these some are missing in the events, and the log has all.
+/// Queue depth for drift reports. Overflow is missing from events but is still logged.
 const DRIFTS_QUEUED: usize = 64;
-/// The guard answers within a turn of its loop. Long, because a slow machine is no reason to give up Raft's storage.
+/// The guard normally responds within one loop turn. The timeout is long so that a slow machine
+/// does not fail Raft storage.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
-/// Leaving and withdrawing wait for handing VIPs over.
+/// Leaving and withdrawing wait for the handover of all VIPs.
 const RELEASE_LIMIT: Duration = Duration::from_secs(10);
 
-/// Why there is no channel to a guard.
+/// An error opening the channel to the guard.
 #[derive(Debug, thiserror::Error)]
 pub enum ChannelError {
-    /// Not started by a guard.
-    #[error("{GUARD_FD} names no socket: the worker is started by `lvs-agent run`, not by hand")]
+    #[error("{GUARD_FD} is not a socket: the worker must be started by `lvs-agent run`")]
     NoGuard,
-    /// The socket could not be used.
     #[error("cannot use the socket to the guard")]
     Socket(#[source] io::Error),
 }
 
-/// The guard is gone, or stuck. The worker must stop; the kernel kills it anyway when the guard's process ends.
+/// The guard has exited or is stuck. The worker must stop; the kernel kills it anyway when the
+/// guard exits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("the guard is gone or does not answer")]
+#[error("the guard has exited or is not responding")]
 pub struct GuardGone;
 
-/// The worker's end.
+/// The worker's end of the channel, with the guard's latest reported state.
 #[derive(Debug)]
 pub struct GuardChannel {
-    /// For telling the guard.
     pub handle: GuardHandle,
-    /// What this node holds, as the guard last said.
+    /// The groups that this node holds.
     pub ownership: watch::Receiver<Ownership>,
-    /// What the kernel would not let it take, as the guard last said.
+    /// Reasons why it cannot hold others.
     pub obstacles: watch::Receiver<Obstacles>,
-    /// What it sees on this node's interfaces, as it last said.
+    /// Problems with interfaces, clocks, the fence and VRRP.
     pub remarks: watch::Receiver<Vec<GuardProblem>>,
-    /// Changes of its addresses by other programs, as it puts them back.
+    /// Address changes by other programs that the guard has reverted.
     pub drifts: broadcast::Receiver<AddressDrift>,
-    /// Why the kernel does not stop VIPs at the end of their leases, if it does not, as the guard last said.
+    /// The reason why the kernel fence is unavailable, if it is.
     pub no_fence: watch::Receiver<Option<String>>,
-    /// The last group that was switched over, and for how long nobody had it, as the guard saw it.
+    /// The last switched-over group and its ARP gap.
     pub switched_over: watch::Receiver<Option<(VipName, Duration)>>,
-    /// Fires when the guard says stop, or is gone.
+    /// Fires when the guard requests a stop or exits.
     pub stop: CancellationToken,
-    /// Fires just before `stop` where the whole agent ends: the guard holds nothing any more. Not where the worker alone ends.
+    /// Fires just before `stop` if the whole agent is shutting down and the guard holds nothing.
+    /// Does not fire if only the worker exits.
     pub ending: CancellationToken,
-    /// Fires when the guard is to stop and still holds VIPs; see [`GuardHandle::may_stop`].
+    /// Fires when the guard is shutting down and still holds VIPs; see [`GuardHandle::may_stop`].
     pub about_to_stop: CancellationToken,
-    /// Wakes when files that somebody else looks after are to be read now.
+    /// Notified when externally managed files should be reloaded.
     pub reload: Arc<Notify>,
 }
 
-/// Tells the guard. Clones share one stream; orders arrive in the order in which they were given.
+/// Sends requests to the guard, in order. Clones share one stream.
 #[derive(Clone, Debug)]
 pub struct GuardHandle {
     orders: mpsc::Sender<ToGuard>,
     awaited: Awaited,
 }
 
-/// Who waits for which answer, in the order of asking.
+/// Callers waiting for a response, in request order.
 type Awaited = Arc<Mutex<VecDeque<(Question, oneshot::Sender<()>)>>>;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -104,14 +104,15 @@ enum Question {
 }
 
 impl GuardChannel {
-    /// Takes the end of the socketpair that this process inherited, and serves it by `tasks`, beats included. Call it once, before anything else opens files.
+    /// Takes the inherited socket and spawns its I/O and heartbeat on `tasks`. Call once, before
+    /// anything else opens files.
     pub fn from_inherited(tasks: &Tasks) -> Result<Self, ChannelError> {
         let inherited = inherit::take(GUARD_FD).ok().filter(|fd| socket_domain(fd).ok() == Some(AddressFamily::UNIX));
         let stream = StdUnixStream::from(inherited.ok_or(ChannelError::NoGuard)?);
         Self::serve(stream, tasks).map_err(ChannelError::Socket)
     }
 
-    /// The same over any connected stream, for tests.
+    /// Serves the channel over any connected stream.
     pub fn serve(stream: StdUnixStream, tasks: &Tasks) -> io::Result<Self> {
         stream.set_nonblocking(true)?;
         let (reader, writer) = UnixStream::from_std(stream)?.into_split();
@@ -124,8 +125,8 @@ impl GuardChannel {
         let (switched_over_in, switched_over) = watch::channel(None);
         let (stop, awaited, reload) = (CancellationToken::new(), Awaited::default(), Arc::new(Notify::new()));
         let (ending, about_to_stop) = (CancellationToken::new(), CancellationToken::new());
-        // Both end when the guard closes its end, with this process at the latest.
-        tasks.spawn("orders to the guard", &stop, write_orders(writer, orders_out, stop.clone()));
+        // Both tasks end when the guard closes its end, or with this process.
+        tasks.spawn("guard channel writer", &stop, write_orders(writer, orders_out, stop.clone()));
         let told = Told {
             ownership: ownership_in,
             obstacles: obstacles_in,
@@ -137,14 +138,14 @@ impl GuardChannel {
             about_to_stop: about_to_stop.clone(),
         };
         let reading = read_answers(reader, told, Arc::clone(&awaited), stop.clone(), reload.clone());
-        tasks.spawn("answers of the guard", &stop, reading);
+        tasks.spawn("guard channel reader", &stop, reading);
         let handle = GuardHandle { orders, awaited };
         Ok(Self { handle, ownership, obstacles, remarks, drifts, no_fence, switched_over, stop, ending, about_to_stop, reload })
     }
 }
 
 impl GuardHandle {
-    /// Says who this node is: first of all, once it is in a cluster, at each start of the worker.
+    /// Sends this node's identity. Every worker in a cluster sends this first.
     pub fn hello(
         &self,
         id: NodeId,
@@ -155,45 +156,46 @@ impl GuardHandle {
         self.tell(ToGuard::Hello { id, cluster_id, timing, node_key: Pkcs8(node_key) })
     }
 
-    /// Tells who may speak, and what datagrams are sealed with.
+    /// Sends the gossip keys and the members' addresses and public keys.
     pub fn speakers(&self, keyring: KeyRing, members: BTreeMap<NodeId, (SocketAddr, PublicKey)>) -> Result<(), GuardGone> {
         self.tell(ToGuard::PeerKeys { keyring, members })
     }
 
-    /// Tells the effective membership and waits until the voter side knows it. Raft's storage calls this *before* it reports the entry,
-    /// truncation or snapshot as stored, and reports nothing if it fails (docs/lease.md, "Known before stored").
+    /// Sends the effective membership and waits until the voter has it. Raft storage calls this
+    /// *before* it reports an entry, truncation or snapshot as stored, and reports nothing on
+    /// failure (docs/internals/lease.md, "Known before stored").
     pub async fn membership_known(&self, membership: LeaseMembership) -> Result<(), GuardGone> {
         let question = Question::Membership(membership.id);
         self.ask(question, ToGuard::Membership(membership), ANSWER_LIMIT).await
     }
 
-    /// Tells all VIP groups with their candidates.
+    /// Sends all VIP groups with their candidates.
     pub fn groups(&self, groups: Vec<GroupOrder>) -> Result<(), GuardGone> {
         self.tell(ToGuard::Groups(groups))
     }
 
-    /// Tells whether the rules are in this director's kernel. A worker that has just started says nothing until it knows: the guard goes on
-    /// with its predecessor's word, and "no" gives the VIPs away.
+    /// Reports whether this director's kernel has the configuration. A new worker must send nothing
+    /// until it knows: the guard keeps the previous value, and false releases the VIPs.
     pub fn ready(&self, ready: bool) -> Result<(), GuardGone> {
         self.tell(ToGuard::Ready(ready))
     }
 
-    /// Tells how fit this director is for each group; one that is not named is [`Fitness::WELL`].
+    /// Reports this director's fitness per group. Groups that are not listed are fully fit.
     pub fn fitness(&self, fitness: BTreeMap<VipName, Fitness>) -> Result<(), GuardGone> {
         self.tell(ToGuard::Fitness(fitness))
     }
 
-    /// Has those of the groups that are held announced once more.
+    /// Re-announces those of the groups that are held.
     pub fn announce(&self, groups: BTreeSet<VipName>) -> Result<(), GuardGone> {
         self.tell(ToGuard::Announce(groups))
     }
 
-    /// Has a group that is held here go to another director, if that one can take it.
+    /// Hands a held group to another director, if that one can take it.
     pub fn switch_over(&self, group: VipName, to: NodeId) -> Result<(), GuardGone> {
         self.tell(ToGuard::SwitchOver { group, to })
     }
 
-    /// Tells why this node's member cannot start, or that it has.
+    /// Reports why this node cannot start as a member, or `None` once it has started.
     pub fn not_started(&self, why: Option<String>) -> Result<(), GuardGone> {
         self.tell(ToGuard::NotStarted(why))
     }
@@ -203,12 +205,12 @@ impl GuardHandle {
         self.tell(ToGuard::MayStop)
     }
 
-    /// The node leaves the cluster. Returns once the guard holds nothing any more.
+    /// Leaves the cluster. Returns once the guard holds nothing.
     pub async fn leave(&self) -> Result<(), GuardGone> {
         self.ask(Question::Release, ToGuard::Leave, RELEASE_LIMIT).await
     }
 
-    /// An administrator takes the node out of service. Returns once the guard holds nothing any more.
+    /// Withdraws the node from service. Returns once the guard holds nothing.
     pub async fn withdraw(&self) -> Result<(), GuardGone> {
         self.ask(Question::Release, ToGuard::Withdraw, RELEASE_LIMIT).await
     }
@@ -220,8 +222,8 @@ impl GuardHandle {
     async fn ask(&self, question: Question, order: ToGuard, limit: Duration) -> Result<(), GuardGone> {
         let (answer, answered) = oneshot::channel();
         {
-            // Both under the lock, so that answers come in the order of the queue.
-            let mut awaited = self.awaited.lock().expect("no holder of this lock panics");
+            // Send under the lock, so that the queue order matches the wire order.
+            let mut awaited = self.awaited.lock().expect("lock is never poisoned");
             self.tell(order)?;
             awaited.push_back((question, answer));
         }
@@ -233,7 +235,7 @@ async fn write_orders(mut writer: OwnedWriteHalf, mut orders: mpsc::Receiver<ToG
     let mut beat = tokio::time::interval(BEAT);
     beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        // Both are cancel-safe: an order or a tick that is not taken now is taken next time.
+        // Both arms are cancel-safe.
         let frame = tokio::select! {
             order = orders.recv() => match order {
                 Some(order) => order,
@@ -242,13 +244,13 @@ async fn write_orders(mut writer: OwnedWriteHalf, mut orders: mpsc::Receiver<ToG
             _ = beat.tick() => ToGuard::Beat,
         };
         if let Err(error) = frame::write_frame(&mut writer, &frame, MAX_FRAME_BYTES).await {
-            tracing::error!(%error, "cannot speak to the guard");
+            tracing::error!(%error, "cannot write to the guard");
             return stop.cancel();
         }
     }
 }
 
-/// Where what the guard says goes.
+/// Destinations for the guard's reports.
 struct Told {
     ownership: watch::Sender<Ownership>,
     obstacles: watch::Sender<Obstacles>,
@@ -268,40 +270,41 @@ async fn read_answers(mut reader: OwnedReadHalf, told: Told, awaited: Awaited, s
             Ok(Some(ToWorker::Ownership(held, in_the_way, why))) => {
                 told.no_fence.send_replace(why);
                 told.obstacles.send_replace(in_the_way);
-                // Last, so that whoever waits for it finds the obstacles that go with it.
+                // Last, so that a task woken by it sees the matching blockers.
                 told.ownership.send_replace(held);
             }
             Ok(Some(ToWorker::Remarks(remarks))) => {
                 told.remarks.send_replace(remarks);
             }
-            // Outside of a cluster nobody writes them down.
+            // There is no receiver outside a cluster.
             Ok(Some(ToWorker::PutBack(drift))) => drop(told.drifts.send(drift)),
             Ok(Some(ToWorker::SwitchedOver { group, nobody_had_it })) => {
                 told.switched_over.send_replace(Some((group, nobody_had_it)));
             }
             Ok(Some(ToWorker::Stop)) => {
-                // First, so that whoever is stopped finds out why.
+                // First, so that stopped tasks can see the reason.
                 told.ending.cancel();
                 stop.cancel();
             }
             Ok(Some(ToWorker::AboutToStop)) => told.about_to_stop.cancel(),
             Ok(Some(ToWorker::Reload)) => reload.notify_one(),
-            Ok(None) => break tracing::error!("the guard is gone"),
-            Err(error) => break tracing::error!(%error, "cannot hear the guard"),
+            Ok(None) => break tracing::error!("the guard has exited"),
+            Err(error) => break tracing::error!(%error, "cannot read from the guard"),
         }
     }
-    // Whoever waits gets an error at once.
-    awaited.lock().expect("no holder of this lock panics").clear();
+    // Fail all waiting callers now.
+    awaited.lock().expect("lock is never poisoned").clear();
     stop.cancel();
 }
 
-/// Wakes who asked first. Questions before it were given up by their askers.
+/// Wakes the first caller waiting for this response. Earlier entries were abandoned by their
+/// callers.
 fn answered(awaited: &Awaited, question: Question) {
-    let mut awaited = awaited.lock().expect("no holder of this lock panics");
+    let mut awaited = awaited.lock().expect("lock is never poisoned");
     if let Some(at) = awaited.iter().position(|(asked, _)| *asked == question)
         && let Some((_, answer)) = awaited.remove(at)
     {
-        // The asker may have given up.
+        // The caller may have timed out.
         let _ = answer.send(());
     }
 }

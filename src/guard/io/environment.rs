@@ -1,6 +1,7 @@
-//! What a guard tells the program that it starts, by the environment: any two builds understand that.
+//! Passes the guard's version to the worker through the environment, which any two builds
+//! understand.
 //!
-//! The guard starts the program that is on disk when it starts one. After an upgrade of the package that is another build than its own.
+//! The guard starts whichever binary is on disk. After a package upgrade that is a different build.
 
 use crate::{
     base::build,
@@ -8,17 +9,17 @@ use crate::{
 };
 use std::{env, process::Command};
 
-/// The environment variable with the guard's [`GUARD_CHANNEL`].
+/// Holds the guard's [`GUARD_CHANNEL`].
 const CHANNEL: &str = "LVS_AGENT_GUARD_CHANNEL";
-/// The environment variable with the guard's [`build::version`].
+/// Holds the guard's [`build::version`].
 const GUARD_VERSION: &str = "LVS_AGENT_GUARD_VERSION";
-/// The environment variable that is set where an administrator has withdrawn this node since the guard's start.
+/// Set if an operator has withdrawn this node since the guard started.
 const WITHDRAWN: &str = "LVS_AGENT_WITHDRAWN";
 
-/// Guard and program would not understand each other.
+/// The running guard and this binary use different channel versions.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error(
-    "the guard that runs is of another build: it is lvs-agent {guard} and speaks version {channel} of the channel to its worker, this program is {this} and speaks {GUARD_CHANNEL}: `systemctl restart lvs-agent`",
+    "the running guard is a different build: lvs-agent {guard} with worker channel version {channel}, but this binary is {this} with version {GUARD_CHANNEL}; run `systemctl restart lvs-agent`",
     this = build::version()
 )]
 pub struct OtherBuild {
@@ -27,11 +28,11 @@ pub struct OtherBuild {
 }
 
 impl OtherBuild {
-    /// What the worker ends with, so that its guard knows.
+    /// The worker's exit status, which tells the guard about the mismatch.
     pub const EXIT: u8 = OTHER_BUILD;
 }
 
-/// Has `command`, a program that this guard starts, know of which build the guard is, and whether this node is withdrawn.
+/// Passes the guard's build and the withdrawn state to `command`.
 pub fn tell(command: &mut Command, withdrawn: bool) {
     command.env(CHANNEL, GUARD_CHANNEL.to_string()).env(GUARD_VERSION, build::version());
     if withdrawn {
@@ -41,22 +42,22 @@ pub fn tell(command: &mut Command, withdrawn: bool) {
     };
 }
 
-/// Whether the guard that has started this program knows its node as withdrawn.
+/// Returns true if the guard that started this process has withdrawn the node.
 pub fn is_withdrawn() -> bool {
     env::var_os(WITHDRAWN).is_some()
 }
 
-/// The version of the guard that has started this program.
+/// The version of the guard that started this process.
 ///
 /// # Errors
-/// It speaks another version of the channel.
+/// Fails if it uses a different channel version.
 pub fn guard_version() -> Result<String, OtherBuild> {
     judge(env::var(CHANNEL).ok().as_deref(), env::var(GUARD_VERSION).ok().as_deref())
 }
 
-/// A guard that tells nothing is from before there was anything to tell.
+/// A guard that sets no variables predates channel versions.
 fn judge(channel: Option<&str>, version: Option<&str>) -> Result<String, OtherBuild> {
-    let guard = version.unwrap_or("of an unknown version").to_owned();
+    let guard = version.unwrap_or("(unknown version)").to_owned();
     match channel {
         Some(channel) if channel == GUARD_CHANNEL.to_string() => Ok(guard),
         told => Err(OtherBuild { guard, channel: told.unwrap_or("0").to_owned() }),
@@ -68,23 +69,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_guard_of_the_same_channel_is_understood_whatever_its_version() {
+    fn same_channel_version_is_accepted() {
         assert_eq!(judge(Some(&GUARD_CHANNEL.to_string()), Some("0.0.9")), Ok("0.0.9".to_owned()));
     }
 
     #[test]
-    fn a_guard_of_another_channel_or_of_none_is_not_and_what_to_do_is_said() {
+    fn other_or_missing_channel_version_is_refused() {
         for (channel, said) in [(Some((GUARD_CHANNEL + 1).to_string()), GUARD_CHANNEL + 1), (None, 0)] {
             let refused = judge(channel.as_deref(), Some("0.0.9")).unwrap_err().to_string();
             let begins = format!(
-                "the guard that runs is of another build: it is lvs-agent 0.0.9 and speaks version {said} of the channel"
+                "the running guard is a different build: lvs-agent 0.0.9 with worker channel version {said},"
             );
             assert!(refused.starts_with(&begins) && refused.ends_with("`systemctl restart lvs-agent`"), "{refused}");
         }
     }
 
     #[test]
-    fn a_program_that_this_guard_starts_is_told() {
+    fn child_environment_has_guard_version() {
         let mut command = Command::new("true");
         tell(&mut command, false);
         let told = |name: &str| {

@@ -1,4 +1,5 @@
-//! Keeps the kernel's fence by a thread of its own, since a transaction of nftables waits for those of others, for example while a firewall is loaded.
+//! Maintains the kernel fence on a dedicated thread, because an nftables transaction blocks behind
+//! others, such as a firewall reload.
 
 use super::{
     address_thread::Request,
@@ -17,56 +18,53 @@ use crate::{
 use std::{collections::BTreeMap, io, mem::take, net::IpAddr, time::Duration};
 use tokio::{sync::oneshot, time::timeout};
 
-/// The guard does not wait longer than this for the fence to be taken away.
+/// Timeout for removing the fence.
 const LONGEST_WAIT: Duration = Duration::from_secs(1);
 
-/// What the fence is to be told of a VIP.
+/// A pending fence change for one VIP.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Order {
-    /// See [`Fence::open`]; and [`Fence::close`] after it, if it is `closed`.
+    /// [`Fence::open`], followed by [`Fence::close`] if `closed` is set.
     Open { until: BootInstant, guarded_until: BootInstant, packets: Packets, closed: Option<Closed> },
-    /// See [`Fence::close`].
     Close(Closed),
-    /// See [`Fence::forget`].
     Forget,
 }
 
-/// What the kernel has not been told yet: the newest of each VIP and of the leases, so that it does not grow while the kernel keeps the thread waiting.
+/// Changes not yet applied. Only the newest per VIP and the newest renewal are kept, so this stays
+/// bounded while the thread is blocked.
 #[derive(Debug, Default)]
 struct Orders {
     vips: BTreeMap<IpAddr, Order>,
-    /// See [`Fence::renew`].
     renew: Option<BootInstant>,
-    /// See [`FenceThread::hand_over`]: who waits for that. A group waits for one thing at a time.
+    /// Groups waiting for [`FenceThread::hand_over`]. Each group has at most one request pending.
     handed_over: Vec<VipName>,
 }
 
-/// What the thread has not taken yet.
+/// Work that the thread has not picked up yet.
 #[derive(Debug, Default)]
 struct Inbox {
-    /// `None`: nothing.
     orders: Option<Orders>,
-    /// The number of the newest change.
+    /// Number of the newest change.
     change: u64,
-    /// The fence is to be taken away; who waits for that.
+    /// A request to remove the fence.
     end: Option<oneshot::Sender<()>>,
 }
 
-/// The guard's loop speaks to the fence by this.
+/// The event loop's handle to the fence thread.
 pub struct FenceThread {
     inbox: Mailbox<Inbox>,
-    /// What waits for [`FenceThread::settle`].
+    /// Changes buffered until [`FenceThread::flush`].
     orders: Orders,
-    /// Some of that cannot wait for the next renewal.
+    /// True if some of them cannot wait for the next renewal.
     is_due: bool,
     change: u64,
 }
 
 impl FenceThread {
-    /// Starts the thread. It lets `addresses` go on where they have waited for the fence.
+    /// Starts the thread. It unblocks requests in `addresses` that wait for a fence change.
     ///
     /// # Errors
-    /// There is no thread to be had.
+    /// Fails if the thread cannot be spawned.
     pub fn start(answers: Answers, addresses: Mailbox<KernelQueue<Request>>) -> io::Result<Self> {
         let inbox = Mailbox::<Inbox>::default();
         let orders = inbox.clone();
@@ -74,39 +72,41 @@ impl FenceThread {
         Ok(Self { inbox, orders: Orders::default(), is_due: false, change: 0 })
     }
 
-    /// As [`Fence::open`]. Returns the number of the change that [`FenceThread::settle`] will ask for.
+    /// Queues [`Fence::open`]. Returns the change number that the next [`FenceThread::flush`] will
+    /// use.
     pub fn open(&mut self, vip: IpAddr, until: BootInstant, guarded_until: BootInstant, packets: Packets) -> u64 {
         self.orders.put(vip, Order::Open { until, guarded_until, packets, closed: None });
         self.is_due = true;
         self.change + 1
     }
 
-    /// As [`Fence::renew`].
+    /// Queues [`Fence::renew`].
     pub fn renew(&mut self, until: BootInstant) {
         self.orders.renew = Some(until);
         self.is_due = true;
     }
 
-    /// As [`Fence::close`]. It goes with the next renewal or other change: until then the VIP is stopped at the end of its lease in any case.
+    /// Queues [`Fence::close`] for the next renewal or change. Until then the VIP is still fenced
+    /// at lease expiry.
     pub fn close(&mut self, vip: IpAddr) {
         self.orders.put(vip, Order::Close(Closed::All));
     }
 
-    /// Keeps this node from answering for the VIPs of a group, and lets packets through. It is answered with [`Done::Closed`] where the kernel has a fence, and else
-    /// with [`Done::Fence`], if that is news.
+    /// Stops this node from answering for a group's VIPs while still passing packets. Completes
+    /// with `Closed`, or with a `Fence` error if the fence has just become unavailable.
     pub fn hand_over(&mut self, group: VipName, vips: impl Iterator<Item = IpAddr>) {
         vips.for_each(|vip| self.orders.put(vip, Order::Close(Closed::Claims)));
         self.orders.handed_over.push(group);
         self.is_due = true;
     }
 
-    /// As [`Fence::forget`].
+    /// Queues [`Fence::forget`].
     pub fn forget(&mut self, vip: IpAddr) {
         self.orders.put(vip, Order::Forget);
         self.is_due = true;
     }
 
-    /// Has the thread tell the kernel what has changed.
+    /// Passes the buffered changes to the thread.
     pub fn settle(&mut self) {
         if take(&mut self.is_due) {
             self.change += 1;
@@ -121,12 +121,12 @@ impl FenceThread {
         }
     }
 
-    /// Has the thread take the fence away, and waits until that is done. Every VIP is off.
+    /// Removes the fence and waits for that. All VIPs must already be removed.
     pub async fn end(&mut self) {
         (self.orders, self.is_due) = (Orders::default(), false);
         let (end, ended) = oneshot::channel();
         self.inbox.change(|inbox| (inbox.orders, inbox.end) = (None, Some(end)));
-        // Where the thread is no more, or waits, the elements run out.
+        // If the thread is dead or blocked, the elements expire by themselves.
         let _ = timeout(LONGEST_WAIT, ended).await;
     }
 }
@@ -140,14 +140,14 @@ impl Orders {
         }
     }
 
-    /// These came later.
+    /// Merges later changes into these.
     fn follow(&mut self, later: Orders) {
         later.vips.into_iter().for_each(|(vip, order)| self.put(vip, order));
         self.renew = later.renew.or(self.renew);
         self.handed_over.extend(later.handed_over);
     }
 
-    /// Returns who waits for it.
+    /// Applies the changes and returns the groups waiting for them.
     fn tell(self, fence: &mut Fence) -> Vec<VipName> {
         for (vip, order) in self.vips {
             match order {
@@ -159,14 +159,14 @@ impl Orders {
                 Order::Forget => fence.forget(vip),
             }
         }
-        // After them: it is the end of all leases, those of the VIPs that have just come included.
+        // Last, because this expiry also covers the VIPs just opened.
         self.renew.into_iter().for_each(|until| fence.renew(until));
         fence.settle();
         self.handed_over
     }
 }
 
-/// What the thread does.
+/// The thread's main loop.
 fn keep(inbox: &Mailbox<Inbox>, answers: &Answers, addresses: &Mailbox<KernelQueue<Request>>) {
     let mut fence = Fence::default();
     let (mut told, mut fallback) = (None, None);
@@ -190,7 +190,7 @@ fn keep(inbox: &Mailbox<Inbox>, answers: &Answers, addresses: &Mailbox<KernelQue
         if told.is_none() {
             handed_over.into_iter().for_each(|group| answers.give(Done::Closed(group)));
         }
-        // Where the kernel has no fence, addresses do not wait for one.
+        // Installations proceed even if the fence is unavailable.
         addresses.change_if(|queue| queue.fence_is(change));
     }
 }
@@ -200,7 +200,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn of_what_waits_the_newest_counts() {
+    fn newest_pending_change_wins() {
         let at = |ms| BootInstant::from_boot(Duration::from_millis(ms));
         let open = |until, closed| {
             let until = at(until);
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_handed_over_is_closed_for_good_when_it_is_to_go() {
+    fn removal_upgrades_handover_to_full_close() {
         let vip = IpAddr::from([192, 0, 2, 10]);
         let close = |closed| Orders { vips: [(vip, Order::Close(closed))].into(), ..Orders::default() };
         let mut waiting = Orders { handed_over: vec!["web".parse().unwrap()], ..close(Closed::Claims) };

@@ -1,4 +1,4 @@
-//! What the guard's threads that wait for the kernel have in common: how they are started, what they answer, and that the end of one is noticed.
+//! Common code of the guard's helper threads: spawning, completions and detection of their exit.
 
 use crate::{
     base::io::memory,
@@ -9,61 +9,60 @@ use crate::{
 use std::{collections::BTreeSet, io, thread};
 use tokio::sync::mpsc;
 
-/// Answers that the loop has not taken yet; it takes one each turn. More than there can be: a group has two requests under way at most, and a thousand groups are
-/// many. So no thread waits for the loop while the loop waits for it.
+/// Completion queue depth. A group has at most two requests pending and a thousand groups are many,
+/// so a thread never blocks on the loop while the loop waits for it.
 const ANSWERS: usize = 4096;
-/// It asks the kernel for one thing after the other.
+/// These threads only issue one kernel request after another.
 const STACK_BYTES: usize = 512 << 10;
 
-/// What a thread tells the guard's loop.
+/// A message from a helper thread to the event loop.
 #[derive(Debug)]
 pub enum Done {
-    /// The kernel has done what the leases wanted, or has refused it.
+    /// A lease effect succeeded or failed.
     Effect {
-        /// The number of the request.
+        /// The request's sequence number.
         number: u64,
-        /// What the leases are told.
+        /// The event for the leases.
         event: LeaseEvent,
-        /// These are not on an interface any more.
+        /// Addresses that are no longer installed.
         gone: BTreeSet<Placement>,
-        /// Addresses were there and have got a new lifetime, nothing else.
+        /// True if only lifetimes were refreshed.
         is_routine: bool,
     },
-    /// Addresses that somebody else had taken off are on again.
+    /// Addresses that another program removed were restored.
     PutBack(AddressDrift),
-    /// What somebody else has put on an interface was taken off, or the kernel has refused that.
+    /// The result of removing an address that another program added.
     Stray(Stray, Result<(), String>),
-    /// Every interface and address.
+    /// A dump of all interfaces and addresses.
     Listed(Result<Vec<Change>, String>),
-    /// Why the kernel does not stop VIPs at the end of their leases; `None`: it does.
+    /// The reason why the fence is unavailable, or `None` once it works.
     Fence(Option<String>),
-    /// Why the fence is renewed by nftables transactions; `None`: it is not.
+    /// The reason why the fence is renewed by nftables transactions, or `None` if it is not.
     FenceFallback(Option<String>),
-    /// The kernel keeps this node from answering for the addresses of this group.
+    /// The fence is closed for this group's handover.
     Closed(VipName),
-    /// This thread has ended, which it must not.
+    /// The named thread exited, which is fatal.
     Died(&'static str),
 }
 
-/// Where the threads answer.
+/// The threads' end of the completion queue.
 #[derive(Clone, Debug)]
 pub struct Answers(mpsc::Sender<Done>);
 
 impl Answers {
-    /// The loop's end, and the threads'.
     pub fn channel() -> (Self, mpsc::Receiver<Done>) {
         let (sender, receiver) = mpsc::channel(ANSWERS);
         (Self(sender), receiver)
     }
 
-    /// Tells the loop; waits while it has too much to take.
+    /// Blocks while the queue is full.
     pub fn give(&self, done: Done) {
-        // Where there is no loop any more, the process is about to end.
+        // Without a receiver the process is exiting.
         let _ = self.0.blocking_send(done);
     }
 }
 
-/// Tells of the end of its thread, a panic included.
+/// Reports its thread's exit on drop, including a panic.
 struct Death(&'static str, Answers);
 
 impl Drop for Death {
@@ -72,10 +71,10 @@ impl Drop for Death {
     }
 }
 
-/// Starts a thread with the calling thread's rights and priority.
+/// Starts a thread with the calling thread's capabilities and priority.
 ///
 /// # Errors
-/// There is none to be had.
+/// Fails if the thread cannot be spawned.
 pub fn start(name: &'static str, answers: Answers, work: impl FnOnce(&Answers) + Send + 'static) -> io::Result<()> {
     let run = move || {
         let death = Death(name, answers);
@@ -90,7 +89,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn the_loop_hears_of_a_thread_that_panics() {
+    async fn thread_panic_is_reported() {
         let (answers, mut done) = Answers::channel();
         start("test", answers, |_| panic!("on purpose")).unwrap();
         assert!(matches!(done.recv().await, Some(Done::Died("test"))));

@@ -1,4 +1,4 @@
-//! One agent per data directory.
+//! Ensures that only one agent uses a data directory.
 
 use rustix::fs::{FlockOperation, flock};
 use std::{
@@ -7,37 +7,32 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Why the data directory could not be taken.
 #[derive(Debug, thiserror::Error)]
 pub enum LockError {
-    /// Another agent has it.
     #[error(
-        "another lvs-agent (guard pid {pid}) runs on the data directory {dir}: stop it first, or give this one its own data_dir"
+        "another lvs-agent (guard pid {pid}) is using the data directory {dir}: stop it, or set a different data_dir"
     )]
     Taken {
-        /// Its guard's process id, as it wrote it.
+        /// The other guard's pid, from the lock file.
         pid: String,
-        /// The directory.
         dir: PathBuf,
     },
-    /// The lock file could not be used.
     #[error("cannot lock {path}: it must be a writable file")]
     File {
-        /// Which.
         path: PathBuf,
-        /// Why.
         source: io::Error,
     },
 }
 
-/// Held as long as it lives, and by no process after this one: the file is closed on exec, and the kernel unlocks it when this process ends.
+/// Holds the lock until dropped. Children do not inherit it, and the kernel releases it when this
+/// process exits.
 #[derive(Debug)]
 pub struct DataDirLock {
     _file: File,
 }
 
 impl DataDirLock {
-    /// Makes `dir` if need be and takes it, or says who has it.
+    /// Creates `dir` if needed and locks it.
     pub fn take(dir: &Path) -> Result<Self, LockError> {
         let path = dir.join("guard.lock");
         let failed = |source| LockError::File { path: path.clone(), source };
@@ -50,16 +45,17 @@ impl DataDirLock {
             }
             Err(errno) => return Err(failed(errno.into())),
         }
-        // The pid is for people; a full disk must not keep the guard from starting.
+        // The pid is informational. A full disk must not keep the guard from starting.
         let _ = file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id()));
         Ok(Self { _file: file })
     }
 }
 
-/// The process that has this data directory, as it wrote it; `None`: none has, or it is not known which.
+/// The pid of the process that has locked `dir`, if there is one and it is known.
 pub fn lock_holder(dir: &Path) -> Option<u32> {
     let mut file = File::open(dir.join("guard.lock")).ok()?;
-    // A shared lock that is had for a moment is in nobody's way but of a guard that starts in this moment, which tries again.
+    // This brief shared lock can only disturb a guard that starts right now, and that guard is
+    // restarted.
     match flock(&file, FlockOperation::NonBlockingLockShared) {
         Err(rustix::io::Errno::WOULDBLOCK) => written_pid(&mut file).parse().ok(),
         Ok(()) | Err(_) => None,
@@ -80,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_second_agent_is_told_the_first_ones_pid_until_that_is_gone() {
+    fn second_lock_fails_with_first_pid() {
         let dir = std::env::temp_dir().join(format!("lvs-agent-lock-{}", std::process::id()));
         let first = DataDirLock::take(&dir).unwrap();
         let refused = DataDirLock::take(&dir).unwrap_err().to_string();

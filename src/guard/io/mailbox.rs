@@ -1,14 +1,14 @@
-//! Where the guard's loop leaves work for one of its threads: it never waits there, and the thread waits until there is some.
+//! Passes work from the event loop to a helper thread. Only the thread ever waits.
 
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 
-/// Clones are of the same mailbox. What is in it is its owner's to bound.
+/// Clones share the content. The owner must keep it bounded.
 #[derive(Debug, Default)]
 pub struct Mailbox<T>(Arc<Inside<T>>);
 
 #[derive(Debug, Default)]
 struct Inside<T> {
-    /// Held for as long as it takes to put something in or to take something out: nobody waits for the kernel meanwhile.
+    /// Held only to add or take work, never during a kernel call.
     content: Mutex<T>,
     changed: Condvar,
 }
@@ -20,14 +20,14 @@ impl<T> Clone for Mailbox<T> {
 }
 
 impl<T> Mailbox<T> {
-    /// Changes what is in it, and wakes the thread.
+    /// Modifies the content and wakes the thread.
     pub fn change<R>(&self, change: impl FnOnce(&mut T) -> R) -> R {
         let result = change(&mut self.content());
         self.0.changed.notify_one();
         result
     }
 
-    /// Changes what is in it, and wakes the thread only if `change` says that there is something for it now.
+    /// Modifies the content and wakes the thread if `change` returns true.
     pub fn change_if(&self, change: impl FnOnce(&mut T) -> bool) {
         let is_something = change(&mut self.content());
         if is_something {
@@ -35,19 +35,19 @@ impl<T> Mailbox<T> {
         }
     }
 
-    /// Waits until `take` finds something.
+    /// Blocks until `take` returns a value.
     pub fn wait<R>(&self, mut take: impl FnMut(&mut T) -> Option<R>) -> R {
         let mut content = self.content();
         loop {
             if let Some(found) = take(&mut content) {
                 return found;
             }
-            content = self.0.changed.wait(content).expect("nobody panics who has it");
+            content = self.0.changed.wait(content).expect("lock is never poisoned");
         }
     }
 
     fn content(&self) -> MutexGuard<'_, T> {
-        self.0.content.lock().expect("nobody panics who has it")
+        self.0.content.lock().expect("lock is never poisoned")
     }
 }
 
@@ -57,7 +57,7 @@ mod tests {
     use std::thread;
 
     #[test]
-    fn a_thread_that_waits_gets_what_comes_later() {
+    fn waiting_thread_receives_later_work() {
         let mailbox = Mailbox::<Vec<u32>>::default();
         let reader = mailbox.clone();
         let thread = thread::spawn(move || [reader.wait(Vec::pop), reader.wait(Vec::pop)]);

@@ -1,4 +1,4 @@
-//! The part of the guard that touches sockets, files, processes and the clock.
+//! The guard's I/O: sockets, files, processes and timers.
 
 pub mod address_thread;
 pub mod announce;

@@ -1,4 +1,4 @@
-//! Tells the service manager (sd_notify(3)), and never waits for it: a manager that does not read must not cost a lease.
+//! Non-blocking sd_notify(3). A service manager that does not read must not cost a lease.
 
 use crate::guard::report::Word;
 use sd_notify::NotifyState;
@@ -14,10 +14,11 @@ use std::{
     time::Duration,
 };
 
-/// What the service manager puts into the environment, and what is not for the worker: only the guard speaks to it.
+/// The service manager's variables. Children do not inherit them: only the guard sends
+/// notifications.
 pub const ENVIRONMENT: [&str; 3] = ["NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID"];
 
-/// The way to the service manager, if there is one.
+/// The connection to the service manager, if there is one.
 #[derive(Debug)]
 pub struct ServiceManager {
     way: Option<(UnixDatagram, SocketAddr)>,
@@ -25,24 +26,23 @@ pub struct ServiceManager {
 }
 
 impl ServiceManager {
-    /// The one that started this process, as its environment says.
     pub fn from_environment() -> Self {
         let way = env::var_os(ENVIRONMENT[0]).and_then(|path| match way(path.as_bytes()) {
             Ok(way) => Some(way),
             Err(error) => {
-                tracing::warn!(%error, ?path, "cannot speak to the service manager");
+                tracing::warn!(%error, ?path, "cannot connect to the service manager");
                 None
             }
         });
         Self { patience: way.as_ref().and_then(|_| sd_notify::watchdog_enabled()), way }
     }
 
-    /// After how long a silence it kills this process, if it does.
+    /// The watchdog timeout, if enabled.
     pub fn patience(&self) -> Option<Duration> {
         self.patience
     }
 
-    /// Tells it, now or not at all.
+    /// Sends notifications, or drops them if that would block.
     pub fn tell(&self, words: &[Word]) {
         let states = words.iter().map(|word| match word {
             Word::Ready => NotifyState::Ready,
@@ -52,7 +52,7 @@ impl ServiceManager {
         self.send(&states.map(|state| format!("{state}\n")).collect::<String>());
     }
 
-    /// This process is on its way out.
+    /// Sends `STOPPING=1`.
     pub fn stopping(&self) {
         self.send(&format!("{}\n", NotifyState::Stopping));
     }
@@ -63,12 +63,12 @@ impl ServiceManager {
             return;
         }
         if let Err(error) = socket.send_to_addr(text.as_bytes(), to) {
-            tracing::debug!(%error, "service manager not told");
+            tracing::debug!(%error, "cannot notify the service manager");
         }
     }
 }
 
-/// A path, or with `@` in front a name in the abstract namespace.
+/// `path` is a file path, or an abstract socket name after `@`.
 fn way(path: &[u8]) -> io::Result<(UnixDatagram, SocketAddr)> {
     let to = match path {
         [b'@', name @ ..] => SocketAddr::from_abstract_name(name)?,
@@ -91,19 +91,19 @@ mod tests {
     }
 
     #[test]
-    fn words_arrive_in_one_datagram() {
+    fn notifications_share_one_datagram() {
         let (reader, manager) = manager("words");
         manager.tell(&[]);
-        manager.tell(&[Word::Ready, Word::Status("holds no vip".to_owned()), Word::Alive]);
+        manager.tell(&[Word::Ready, Word::Status("no active VIP groups".to_owned()), Word::Alive]);
         let mut buffer = [0; 200];
         let length = reader.recv(&mut buffer).unwrap();
-        assert_eq!(std::str::from_utf8(&buffer[..length]).unwrap(), "READY=1\nSTATUS=holds no vip\nWATCHDOG=1\n");
+        assert_eq!(std::str::from_utf8(&buffer[..length]).unwrap(), "READY=1\nSTATUS=no active VIP groups\nWATCHDOG=1\n");
     }
 
     #[test]
-    fn a_manager_that_does_not_read_is_not_waited_for() {
+    fn full_queue_does_not_block() {
         let (reader, manager) = manager("deaf");
-        // Far beyond any queue (net.unix.max_dgram_qlen); a blocking send would never come back.
+        // Far more than net.unix.max_dgram_qlen. A blocking send would hang.
         for _ in 0..10_000 {
             manager.tell(&[Word::Alive]);
         }

@@ -1,4 +1,4 @@
-//! The Ethernet addresses of this machine's interfaces, by means that never wait for the kernel's `rtnl_lock`, as getifaddrs(3) may.
+//! Lists this machine's MAC addresses without taking `rtnl_lock`, which getifaddrs(3) may wait for.
 
 use crate::{
     kernel::io::{
@@ -9,7 +9,6 @@ use crate::{
 };
 use std::{collections::BTreeSet, fs, io};
 
-/// Those that there are now.
 pub fn own_macs() -> io::Result<BTreeSet<Mac>> {
     let listed = fs::read_to_string("/proc/thread-self/net/dev")?;
     let socket = PacketSocket::open()?;
@@ -17,7 +16,7 @@ pub fn own_macs() -> io::Result<BTreeSet<Mac>> {
         socket.bind(&link_address(interface_index(name).ok()?, 0).ok()?).ok()?;
         hardware_address(&socket).ok()
     };
-    // Two lines of headings. An interface that has just gone, or has no such address, is passed over.
+    // Skip two header lines, and interfaces that just vanished or have no MAC.
     let names = listed.lines().skip(2).filter_map(|line| line.split_once(':'));
     Ok(names.filter_map(|(name, _)| mac(name.trim_start())).collect())
 }

@@ -1,35 +1,40 @@
-//! Keeps the guard on time: memory locked, a low real-time priority. Both are best effort.
+//! Protects the guard's deadlines with locked memory and a low real-time priority. Both are best
+//! effort.
 
 use crate::base::io::{memory, privilege::unlimit_locked_memory};
 use caps::Capability;
 use std::io;
 
-/// The lowest real-time priority: before every ordinary process, after the kernel's own threads.
+/// The lowest real-time priority: above ordinary processes, below the kernel's own threads.
 const PRIORITY: i32 = 1;
 
-/// Locks this process's memory and makes it a real-time one. What is refused is logged once; the lease is safe without, only less punctual.
+/// Locks memory and switches to real-time scheduling. Failures are logged; leases stay safe but may
+/// be lost more easily.
 ///
-/// Threads that are started from now on have the same priority, until [`keep_priority`]. Returns the capabilities that this must go on having: memory that
-/// is locked counts against a limit at every allocation, unless the limit could be lifted.
+/// New threads inherit the priority until [`stop_inheriting_priority`]. Returns the capabilities to
+/// keep: every allocation counts against the memlock limit unless that could be lifted.
 #[must_use]
 pub fn keep_on_time() -> &'static [Capability] {
     let unlimited = unlimit_locked_memory();
-    // Taking a VIP off must not wait for a page of code from a disk that hangs. What that takes has been touched and so is locked before a VIP is held: the holder side of
-    // each group begins with a removal. The parts of the program that only the worker runs are not pinned.
+    // Removing a VIP must not wait for a code page from a hung disk. Pages are locked on first use,
+    // and every holder starts with a removal, so that path is locked before any VIP is held. Code
+    // that only the worker runs is not pinned.
     memory::load_in_small_pieces();
     memory::forget_program();
     if let Err(error) = memory::lock() {
-        tracing::warn!(%error, "cannot lock memory: under memory pressure leases may be lost");
+        tracing::warn!(%error, "cannot lock memory; leases may be lost under memory pressure");
     }
     if let Err(error) = real_time(0) {
-        tracing::warn!(%error, "cannot get real-time priority: on a busy machine leases may be lost");
+        tracing::warn!(%error, "cannot get real-time priority; leases may be lost under CPU load");
     }
     if unlimited { &[] } else { &[Capability::CAP_IPC_LOCK] }
 }
 
-/// From now on, no thread or process that this thread starts has its priority. Memory locks end at fork (mlockall(2)).
+/// Stops later threads and processes from inheriting this thread's priority. Memory locks already
+/// end at fork (mlockall(2)).
 pub fn keep_priority() {
-    // This needs no right where the priority stays as it is; where there is none, there is nothing to keep.
+    // Keeping the same priority needs no privilege. If this fails, the thread was not real-time
+    // anyway.
     let _ = real_time(libc::SCHED_RESET_ON_FORK);
 }
 

@@ -1,6 +1,7 @@
-//! Has the routes and policy rules of VIP groups come and go with their addresses.
+//! Adds and removes a VIP group's routes and policy rules together with its addresses.
 //!
-//! The kernel is asked for one at a time, while nobody wants anything else of the thread: no address waits for a route.
+//! Requests are made one at a time while the address thread is otherwise idle, so no address waits
+//! for a route.
 
 use crate::{
     base::errors::with_sources,
@@ -17,30 +18,30 @@ use std::{
     time::Duration,
 };
 
-/// What is there, and what is to be.
+/// The installed and the wanted routes and rules.
 #[derive(Default)]
 pub struct Routing {
-    /// What the kernel may have because of each group.
+    /// Entries that the kernel may have, by group.
     there: BTreeMap<VipName, BTreeSet<VipWay>>,
-    /// What is still to be asked for because of each group.
+    /// Outstanding work, by group.
     due: BTreeMap<VipName, Due>,
-    /// How often something has become due.
+    /// Counter that orders the groups' work.
     turns: u64,
-    /// What fails again and again, so that it is said once and then counted.
+    /// Throttles repeated failures in the log.
     failing: Repeats<VipWay>,
 }
 
 #[derive(Default)]
 struct Due {
-    /// The group with the lowest comes first.
+    /// The group with the lowest value goes first.
     turn: u64,
-    /// All that the group is to have.
+    /// All entries that the group should have.
     wanted: BTreeSet<VipWay>,
-    /// Until when.
+    /// Expiry of the group's addresses.
     lasts: BootInstant,
-    /// Has to be taken away before anything is put there.
+    /// Entries to remove before any are added.
     stale: BTreeSet<VipWay>,
-    /// Has to be put there, or refreshed.
+    /// Entries to add or refresh.
     left: BTreeSet<VipWay>,
 }
 
@@ -53,18 +54,19 @@ impl Due {
 /// One request to the kernel.
 enum Asked {
     Remove(VipWay),
-    /// For so long.
+    /// Add with this lifetime.
     Put(VipWay, Duration),
 }
 
 impl Routing {
-    /// The group's addresses are there until `lasts`.
+    /// Schedules the entries of a group whose addresses are installed until `valid_until`.
     pub fn is_on(&mut self, group: &VipName, ways: BTreeSet<VipWay>, lasts: BootInstant) {
         let there = self.there.get(group).into_iter().flatten();
         let stale: Vec<VipWay> = there.filter(|way| !ways.contains(*way)).cloned().collect();
         let due = self.due_of(group);
         due.stale.extend(stale);
-        // A refreshment that comes before the last one is through does not begin again: what is last would never have its turn.
+        // A refresh that arrives during the previous one continues it. Restarting would starve the
+        // last entries.
         if due.wanted != ways || due.left.is_empty() || !due.stale.is_empty() {
             due.left.clone_from(&ways);
         }
@@ -75,28 +77,28 @@ impl Routing {
         }
     }
 
-    /// The group's addresses are not there.
+    /// Schedules the removal of a group's entries.
     pub fn is_off(&mut self, group: &VipName) {
         self.is_on(group, BTreeSet::new(), BootInstant::default());
     }
 
-    /// Somebody else had taken addresses of the group off, and they were put back. The kernel has cleared the source of its IPv6 routes meanwhile. A route that is
-    /// there only gets a new lifetime when it is put there again, so these are taken away before.
+    /// Handles addresses that were removed by another program and restored. The kernel has cleared
+    /// the source of their IPv6 routes, and re-adding a route only renews its lifetime, so those
+    /// routes are deleted first.
     pub fn was_put_back(&mut self, group: &VipName) {
         let is_of_ipv6 = |way: &&VipWay| matches!(way, VipWay::Route { route, .. } if route.to.address.is_ipv6());
         let of_ipv6: Vec<VipWay> = self.there.get(group).into_iter().flatten().filter(is_of_ipv6).cloned().collect();
         let due = self.due_of(group);
         due.stale.extend(of_ipv6);
-        // Routes of IPv4 went with the address: the next refreshment begins again.
+        // IPv4 routes were deleted with the address, so the next refresh starts over.
         due.left.clear();
     }
 
-    /// Whether there is something to be asked for.
     pub fn is_due(&self) -> bool {
         !self.due.is_empty()
     }
 
-    /// Makes one request at most. What the kernel does not take is asked for again with the group's next change or refreshment.
+    /// Makes at most one request. A failure is retried with the group's next change or refresh.
     pub async fn settle_one(&mut self, addresses: &Addresses) {
         let Some((group, asked)) = self.next(BootClock.now()) else { return };
         match asked {
@@ -111,7 +113,7 @@ impl Routing {
         }
     }
 
-    /// Takes everything away that may be there, when nobody will try again.
+    /// Removes all entries in a final attempt.
     pub async fn end(&mut self, addresses: &Addresses) {
         self.due.clear();
         for group in self.there.keys().cloned().collect::<Vec<_>>() {
@@ -128,7 +130,7 @@ impl Routing {
         self.due.entry(group.clone()).or_insert_with(|| Due { turn, ..Due::default() })
     }
 
-    /// Takes one from what is due; `None`: that one needs no request.
+    /// Takes the next piece of work. Returns `None` if it needs no request.
     fn next(&mut self, now: BootInstant) -> Option<(VipName, Asked)> {
         let group = self.due.iter().min_by_key(|(_, due)| due.turn)?.0.clone();
         let mut due = self.due.remove(&group)?;
@@ -136,11 +138,11 @@ impl Routing {
             if let Some(there) = self.there.get_mut(&group) {
                 there.remove(&way);
             }
-            // A group that is renamed leaves its routes to the other one, as it does with its addresses.
+            // A renamed group leaves its routes to its successor, like its addresses.
             let is_left_there = !due.wanted.contains(&way) && self.is_others(&way);
             (!is_left_there).then_some(Asked::Remove(way))
         } else {
-            // Without its address the kernel would refuse it.
+            // The kernel rejects a route whose source address has expired.
             due.left.pop_first().filter(|_| now < due.lasts).map(|way| {
                 self.there.entry(group.clone()).or_default().insert(way.clone());
                 Asked::Put(way, due.lasts - now)
@@ -153,7 +155,7 @@ impl Routing {
         Some((group, asked?))
     }
 
-    /// Whether a group has it or is to have it, apart from the one that [`Routing::next`] has taken out.
+    /// Returns true if a group other than the one being processed has or wants the entry.
     fn is_others(&self, way: &VipWay) -> bool {
         self.there.values().any(|ways| ways.contains(way)) || self.due.values().any(|due| due.wanted.contains(way))
     }
@@ -165,7 +167,7 @@ impl Routing {
         };
         let error = with_sources(&error);
         if let Some(times) = self.failing.due(way, &error, BootClock.now()) {
-            tracing::error!(vip = %group, error, times, "a route or rule of the vip group is not as it should be, trying again");
+            tracing::error!(vip = %group, error, times, "cannot update a route or rule of the VIP group; retrying");
         }
         true
     }
@@ -210,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_route_of_ipv6_is_made_anew_when_its_address_was_away() {
+    fn ipv6_route_is_recreated_after_address_restore() {
         let (mut routing, web, both) = (Routing::default(), group("web"), ways(&["10.2.0.0/16", "2001:db8:1::/48"]));
         let put = ["put 10.2.0.0/16 web", "put 2001:db8:1::/48 web"];
         for _ in 0..2 {
@@ -221,11 +223,11 @@ mod tests {
         routing.is_on(&web, both.clone(), LASTS);
         assert_eq!(all(&mut routing), ["remove 2001:db8:1::/48 web", put[0], put[1]]);
         routing.is_on(&web, both, NOW);
-        assert_eq!(all(&mut routing), [""; 0], "the address is not there any more");
+        assert_eq!(all(&mut routing), [""; 0], "the address has expired");
     }
 
     #[test]
-    fn a_refreshment_goes_on_where_the_last_one_is() {
+    fn refresh_continues_where_the_last_one_was() {
         let (mut routing, web, both) = (Routing::default(), group("web"), ways(&["10.2.0.0/16", "10.3.0.0/16"]));
         routing.is_on(&web, both.clone(), LASTS);
         assert_eq!(next(&mut routing).as_deref(), Some("put 10.2.0.0/16 web"));
@@ -234,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_that_ends_leaves_its_routes_to_the_one_that_is_to_have_them() {
+    fn renamed_group_keeps_its_routes() {
         let (mut routing, one) = (Routing::default(), ways(&["10.2.0.0/16"]));
         routing.is_on(&group("web"), one.clone(), LASTS);
         all(&mut routing);

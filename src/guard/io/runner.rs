@@ -1,4 +1,4 @@
-//! The script runner as the guard sees it: started once, while the guard can still give it rights that it has not itself later.
+//! Starts the script runner, once, before the guard drops the privileges that the runner needs.
 
 use crate::{
     guard::io::child,
@@ -17,48 +17,45 @@ use rustix::{
 };
 use std::{ffi::OsString, io, os::fd::OwnedFd, path::PathBuf, process::Command, time::Duration};
 
-/// It reads two files before it says anything.
+/// The runner reads two files before it reports readiness.
 const GREETING_LIMIT: Duration = Duration::from_secs(10);
 
-/// How the runner is started.
 #[derive(Clone, Debug)]
 pub struct RunnerCommand {
-    /// The executable.
     pub program: PathBuf,
-    /// Its arguments. Its end of the socketpair is its standard input.
+    /// Its end of the socket pair is passed as standard input.
     pub args: Vec<OsString>,
 }
 
-/// Why no runner runs.
 #[derive(Debug, thiserror::Error)]
 pub enum RunnerStartError {
-    /// It could not be started.
     #[error("cannot start the script runner")]
     Spawn(#[source] io::Error),
-    /// It cannot do its work.
-    #[error("script checks cannot be run: {0}")]
+    /// The runner reported that it cannot work.
+    #[error("cannot run script checks: {0}")]
     Refused(String),
-    /// It ended, or hangs, before it said anything.
-    #[error("the script runner does not come up: its log says why; without [scripts] in agent.toml none is started")]
+    /// The runner exited or hung before reporting readiness.
+    #[error("the script runner did not start: see its log, or remove [scripts] from agent.toml to run without it")]
     Silent,
 }
 
-/// Starts it and waits until it is ready. Returns the worker's end of its socket.
+/// Starts the runner and waits until it is ready. Returns the worker's end of its socket.
 ///
-/// It ends itself when this process's main thread has gone, whatever ended that; then its scripts are killed. It is not started a second time:
-/// this process will not have the rights any more. What is left of one that died is reaped when this process ends.
+/// The runner kills its scripts and exits when the guard's main thread does. It is never restarted,
+/// because the guard no longer has the privileges. A dead runner is reaped when the guard exits.
 ///
 /// # Errors
-/// There is none.
+/// Fails if the runner cannot be spawned or does not become ready.
 pub fn start(command: &RunnerCommand) -> Result<OwnedFd, RunnerStartError> {
     let (ours, theirs) = packets::pair().map_err(RunnerStartError::Spawn)?;
     let mut runner = Command::new(&command.program);
     runner.args(&command.args).stdin(theirs);
-    // SAFETY: no file is to be kept open but its standard input.
-    // The signal is one that it can see to: its scripts are to end as well.
+    // SAFETY: no descriptors are kept open apart from standard input.
+    //
+    // SIGTERM rather than SIGKILL lets the runner stop its scripts.
     unsafe { child::tie(&mut runner, Signal::TERM, Vec::new()) };
     runner.spawn().map_err(RunnerStartError::Spawn)?;
-    // It holds the runner's end, whose closing is to be seen.
+    // The command holds the runner's end, which would hide its closing.
     drop(runner);
     greeted(&ours)?;
     Ok(ours)

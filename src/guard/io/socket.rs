@@ -1,4 +1,4 @@
-//! The guard's UDP socket: lease messages, sealed and opened.
+//! The guard's UDP socket for encrypted and authenticated lease messages.
 
 use crate::{
     clock::{BootClock, BootInstant, Clock},
@@ -15,43 +15,41 @@ use crate::{
 use std::{collections::BTreeMap, io, net::SocketAddr};
 use tokio::net::UdpSocket;
 
-/// The longest list of messages. The longest message is an ask for 64 addresses of IPv6: some 1000 bytes. Short ones go in one datagram.
+/// Maximum size of a message list. The longest message, a request for 64 IPv6 addresses, takes
+/// about 1000 bytes. Short ones share a datagram.
 pub const MAX_LIST_BYTES: usize = MAX_BODY_BYTES - STAMP_BYTES;
-/// Before the list: three numbers.
+/// Maximum size of the three timestamps before the list.
 const STAMP_BYTES: usize = 27;
-/// DSCP CS6, network control: switches that look at it let renewals pass before bulk traffic.
+/// DSCP CS6 (network control), so that switches with QoS prioritise renewals.
 const TRAFFIC_CLASS: u32 = 0xc0;
 
-/// Lease messages that came in together.
+/// The lease messages of one datagram.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Incoming {
-    /// Which node.
     pub from: NodeId,
-    /// Where an answer reaches it.
+    /// The address for responses.
     pub source: SocketAddr,
-    /// Which start of its guard.
+    /// Identifies the sender's guard process.
     pub session: u64,
-    /// What that says of clocks.
     pub stamp: ClockStamp,
-    /// When it came.
+    /// Arrival time.
     pub at: BootInstant,
-    /// What it said, in this order.
     pub messages: Vec<LeaseMessage>,
 }
 
-/// Bound once, for the life of the guard, as soon as its address is there; speaks once it has a seal.
+/// Bound once, as soon as the node's address exists. Sends and receives only after a session is
+/// set.
 #[derive(Debug)]
 pub struct LeaseSocket {
-    /// Where it listens, or is to.
     pub listen: SocketAddr,
     socket: Option<UdpSocket>,
     seal: Option<Seal>,
-    /// What others' clocks showed in the latest datagram of each. Members only.
+    /// The latest clock reading from each member.
     heard: BTreeMap<SocketAddr, HeardClock>,
     buffer: Box<[u8]>,
 }
 
-/// What another guard's clock showed, and when that came.
+/// A peer's clock reading and its arrival time.
 #[derive(Clone, Copy, Debug)]
 struct HeardClock {
     node: NodeId,
@@ -61,45 +59,47 @@ struct HeardClock {
 }
 
 impl LeaseSocket {
-    /// Will listen on `listen`.
+    /// Creates an unbound socket.
     pub fn new(listen: SocketAddr) -> Self {
-        // One byte more than is allowed, so that a datagram that was cut has the wrong length and is refused.
+        // One extra byte, so that a truncated datagram has an invalid length and is rejected.
         let buffer = vec![0; MAX_DATAGRAM_BYTES + 1].into_boxed_slice();
         Self { listen, socket: None, seal: None, heard: BTreeMap::new(), buffer }
     }
 
-    /// Listens; says and understands nothing yet. An address that is not on this machine is an `AddrNotAvailable`.
+    /// Fails with `AddrNotAvailable` if the address is not on this machine.
     pub fn bind(&mut self) -> io::Result<()> {
         let socket = udp::bind(self.listen)?;
         let options = socket2::SockRef::from(&socket);
-        // Best effort: it works without.
+        // Best effort.
         let _ = if self.listen.is_ipv4() { options.set_tos_v4(TRAFFIC_CLASS) } else { options.set_tclass_v6(TRAFFIC_CLASS) };
         self.socket = Some(UdpSocket::from_std(socket)?);
         Ok(())
     }
 
-    /// Speaks as the node and for the cluster of `seal` from now on, with those whom [`LeaseSocket::speakers`] names after that.
+    /// Starts a session for the node and cluster of `seal`. Follow with
+    /// [`LeaseSocket::set_peer_keys`].
     pub fn speak_with(&mut self, seal: Seal) {
         self.seal = Some(seal);
         self.heard.clear();
     }
 
-    /// Who is heard and spoken to from now on, and with which keys. What is known of those that stay is kept.
+    /// Sets the peers and keys. Keeps the state of peers that remain.
     pub fn speakers(&mut self, keyring: &KeyRing, members: &BTreeMap<NodeId, (SocketAddr, PublicKey)>) {
         self.heard.retain(|_, heard| members.contains_key(&heard.node));
         match &self.seal {
             Some(seal) => seal.update(keyring, members),
-            None => tracing::warn!("the worker names speakers before it has said who this node is"),
+            None => tracing::warn!("the worker sent peer keys before the node identity"),
         }
     }
 
-    /// Waits for one datagram; `None` when it was no member's lease messages to this start of the guard. Without end before it listens. Cancel-safe.
+    /// Waits for one datagram. Returns `None` unless it holds a member's lease messages for this
+    /// session. Pending forever while unbound. Cancel-safe.
     pub async fn receive(&mut self) -> Option<Incoming> {
         let Some(socket) = &self.socket else { return std::future::pending().await };
         let (length, source) = match socket.recv_from(&mut self.buffer).await {
             Ok(received) => received,
             Err(error) => {
-                tracing::debug!(%error, "receiving failed");
+                tracing::debug!(%error, "cannot receive a lease datagram");
                 return None;
             }
         };
@@ -123,39 +123,40 @@ impl LeaseSocket {
                 Some(Incoming { from, source, session, stamp, at: now, messages })
             }
             Err(error) => {
-                tracing::warn!(%error, %source, node = %header.sender, "lease messages are not understood");
+                tracing::warn!(%error, %source, node = %header.sender, "cannot decode lease messages");
                 None
             }
         }
     }
 
-    /// Sends an encoded list of messages now or not at all: what the network or a full buffer loses is asked again.
+    /// Sends an encoded message list without blocking. The protocol retries lost messages.
     pub fn send(&self, to: SocketAddr, list: &[u8]) {
         let (Some(socket), Some(seal)) = (&self.socket, &self.seal) else { return };
-        // Of an earlier start of that guard nothing is told: its clock may have begun anew.
+        // Do not echo a reading from the peer's previous session: its clock may have been reset.
         let heard = self.heard.get(&to).filter(|heard| seal.session_of(heard.node) == Some(heard.session));
         let stamp = ClockStamp::new(BootClock.now(), heard.map(|heard| (heard.read_ns, heard.at)));
         let mut body = codec::encode(&stamp, STAMP_BYTES).expect("three numbers take 27 bytes at most");
         body.extend_from_slice(list);
         match seal.seal(to, &body) {
             Ok(datagram) => send_now(socket, to, &datagram),
-            Err(error) => tracing::debug!(%error, "lease messages are not sent"),
+            Err(error) => tracing::debug!(%error, "cannot encrypt lease messages"),
         }
     }
 }
 
-/// Past tokio's readiness, which would refuse the first datagram before it has ever polled the socket.
+/// Bypasses tokio's readiness tracking, which would refuse the first datagram before the socket is
+/// polled.
 fn send_now(socket: &UdpSocket, to: SocketAddr, datagram: &[u8]) {
     if let Err(error) = socket2::SockRef::from(socket).send_to(datagram, &to.into()) {
-        tracing::debug!(%error, %to, "sending failed");
+        tracing::debug!(%error, %to, "cannot send a lease datagram");
     }
 }
 
-/// One line a minute for each reason; the rest is counted.
+/// Logs one warning per minute and reason, and counts the rest.
 fn log_refused(seal: &Seal, why: Rejected, source: SocketAddr, now: BootInstant) {
     match seal.line_due(why, now) {
-        Some(count) => tracing::warn!(%why, %source, count, "lease datagram refused"),
-        None => tracing::debug!(%why, %source, "lease datagram refused"),
+        Some(count) => tracing::warn!(%why, %source, count, "lease datagram rejected"),
+        None => tracing::debug!(%why, %source, "lease datagram rejected"),
     }
 }
 

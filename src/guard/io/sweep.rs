@@ -1,4 +1,4 @@
-//! Takes off what an earlier guard may have left on interfaces.
+//! Removes addresses that a previous guard may have left.
 
 use super::vip_file::{self, Placed};
 use crate::kernel::io::{
@@ -7,41 +7,39 @@ use crate::kernel::io::{
 };
 use std::{io, path::Path};
 
-/// Why not all could be taken off.
 #[derive(Debug, thiserror::Error)]
 pub enum SweepError {
-    /// The kernel.
-    #[error("cannot take off the vips that an earlier run may have left")]
+    #[error("cannot remove VIPs left by a previous run")]
     Addresses(#[from] AddressError),
-    /// The list of those addresses.
-    #[error("cannot use the list of vips that an earlier run may have left (guard-vips in the data directory)")]
+    #[error("cannot access guard-vips in the data directory, which lists VIPs left by a previous run")]
     File(#[source] io::Error),
 }
 
-/// Takes off every address with the agent's mark, and those that are `noted`. Never from `lo`: what is there is the real-server role's. How many
-/// had the mark.
+/// Removes every address with the agent's mark, and those in `recorded`. Skips `lo`, which belongs
+/// to the real-server role. Returns the number of marked addresses.
 ///
 /// # Errors
-/// The kernel's. Calling again tries again.
+/// Returns the kernel's error. Safe to retry.
 pub async fn sweep(addresses: &Addresses, noted: &Placed) -> Result<usize, AddressError> {
     let marked = addresses.remove_marked().await?;
     addresses.delete_left_virtual_links().await?;
-    // The kernel has not ended every route with its address: on a real server the VIP is still on `lo`.
+    // Some routes outlive their address, because a real server still has the VIP on `lo`.
     addresses.remove_left_ways().await?;
     for found in &marked {
-        tracing::info!(address = %found.address, interface = found.interface, "swept vip of an earlier run");
+        tracing::info!(address = %found.address, interface = found.interface, "removed a VIP left by a previous run");
     }
-    // Noted are those that the kernel cannot mark, too.
+    // The record also covers kernels that cannot mark addresses.
     for (interface, address) in noted.iter().filter(|(interface, _)| interface != LOOPBACK) {
         addresses.remove(interface, *address).await?;
     }
     Ok(marked.len())
 }
 
-/// The same where no guard runs and none may follow: the list is empty afterwards. Whoever calls it has the data directory's lock.
+/// Sweeps when no guard is running or about to start, and clears the record. The caller must hold
+/// the data directory lock.
 ///
 /// # Errors
-/// What is left; calling again tries again.
+/// Fails if anything may remain. Safe to retry.
 pub async fn sweep_left(data_dir: &Path) -> Result<usize, SweepError> {
     let noted = vip_file::read(data_dir).map_err(SweepError::File)?;
     let swept = sweep(&Addresses::open()?, &noted).await?;

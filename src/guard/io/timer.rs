@@ -1,5 +1,5 @@
-//! Waiting for a point of the boot-time clock. tokio's own timers count `CLOCK_MONOTONIC`, which a suspended machine stops, in whole
-//! milliseconds; this one fires at once when a machine wakes past the point.
+//! A timer on `CLOCK_BOOTTIME`. Tokio's timers use `CLOCK_MONOTONIC`, which stops during suspend,
+//! and round to milliseconds. This one fires as soon as a machine resumes past the deadline.
 
 use crate::clock::BootInstant;
 use rustix::{
@@ -9,24 +9,23 @@ use rustix::{
 use std::{cell::Cell, io, os::fd::OwnedFd};
 use tokio::io::{Interest, unix::AsyncFd};
 
-/// One timer.
 #[derive(Debug)]
 pub struct BootTimer {
     fd: AsyncFd<OwnedFd>,
-    /// What it is set to and has not been seen to reach: most waits are for the same point as the last one, which something else ended.
+    /// The armed deadline. Saves a system call, since most waits are interrupted and then repeated.
     set: Cell<Option<BootInstant>>,
 }
 
 impl BootTimer {
-    /// A timer on the current runtime.
+    /// Creates a timer on the current runtime.
     pub fn new() -> io::Result<Self> {
         let fd = timerfd_create(TimerfdClockId::Boottime, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC)?;
-        // SAFETY: an `OwnedFd` keeps its descriptor open, and the same, for as long as it lives.
+        // SAFETY: an `OwnedFd` keeps the same descriptor open for its whole life.
         let fd = unsafe { AsyncFd::register_with_interest(fd, Interest::READABLE) }?;
         Ok(Self { fd, set: Cell::new(None) })
     }
 
-    /// Waits until `at`, for ever if there is none. Cancel-safe: each call sees to it that the timer is set to its own point.
+    /// Waits until `at`, or forever for `None`. Cancel-safe: each call arms its own deadline.
     pub async fn until(&self, at: Option<BootInstant>) -> io::Result<()> {
         let Some(at) = at else { return std::future::pending().await };
         if self.set.get() != Some(at) {
@@ -39,19 +38,19 @@ impl BootTimer {
             let mut expirations = [0_u8; 8];
             match ready.try_io(|fd| Ok(rustix::io::read(fd, &mut expirations)?)) {
                 Ok(read) => {
-                    // It is not ready again before it is set again; else the next wait would begin with a read in vain.
+                    // Saves the next wait a useless read.
                     ready.clear_ready();
                     self.set.set(None);
                     return read.map(|_| ());
                 }
-                // Readiness of an earlier setting.
+                // Stale readiness from an earlier deadline.
                 Err(_would_block) => (),
             }
         }
     }
 }
 
-/// Fires at `at`, and only then. All zeros would disarm the timer, hence at least a nanosecond after boot.
+/// A one-shot timer value. All zeros would disarm the timer, hence at least one nanosecond.
 fn once(at: BootInstant) -> Itimerspec {
     let since_boot = at.since_boot();
     let value = Timespec {
@@ -68,7 +67,7 @@ mod tests {
     use std::time::Duration;
 
     #[tokio::test]
-    async fn waits_until_the_point_and_not_at_all_for_a_past_one() {
+    async fn waits_for_future_but_not_past_deadline() {
         let timer = BootTimer::new().unwrap();
         let at = BootClock.now() + Duration::from_millis(20);
         timer.until(Some(at)).await.unwrap();
@@ -77,7 +76,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_point_is_waited_for_again_after_a_cancelled_wait_and_after_it_was_reached() {
+    async fn same_deadline_can_be_awaited_again() {
         let timer = BootTimer::new().unwrap();
         let at = BootClock.now() + Duration::from_millis(500);
         let cancelled = futures_util::FutureExt::now_or_never(timer.until(Some(at)));
@@ -88,7 +87,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_cancelled_wait_does_not_end_the_next_one_early() {
+    async fn cancelled_wait_does_not_shorten_the_next() {
         let timer = BootTimer::new().unwrap();
         let soon = BootClock.now() + Duration::from_millis(5);
         let _ = tokio::time::timeout(Duration::from_millis(20), timer.until(Some(soon + Duration::from_secs(60)))).await;

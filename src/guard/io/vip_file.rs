@@ -1,8 +1,9 @@
-//! `guard-vips` in the data directory: which addresses this node's guard may have put on interfaces. After a crash the next guard takes them
-//! off even where the kernel (before 5.18) cannot mark an address as ours.
+//! The file `guard-vips` in the data directory lists the addresses that the guard may have
+//! installed. After a crash the next guard removes them, even on kernels before 5.18, which cannot
+//! mark addresses.
 //!
-//! One `interface address` a line. Written by a thread of its own, because a disk that hangs must not keep the guard from its deadlines, and
-//! without fsync: what a power cut takes from the page cache it takes from the interfaces too.
+//! Each line is `interface address`. A dedicated thread writes it, so that a hung disk delays no
+//! deadline. There is no fsync, because a power cut clears the interfaces too.
 
 use std::{
     collections::BTreeSet,
@@ -14,13 +15,13 @@ use std::{
     thread,
 };
 
-/// Addresses by interface.
+/// Pairs of interface and address.
 pub type Placed = BTreeSet<(String, IpAddr)>;
 
-/// Longer files are not ours: all addresses that a cluster may have take less.
+/// Exceeds the size needed for all addresses that a cluster can have.
 const MAX_BYTES: u64 = 16 << 20;
 
-/// Writes the file each time the set changes.
+/// Rewrites the file whenever the set changes.
 #[derive(Debug)]
 pub struct VipFile {
     writer: Sender<Placed>,
@@ -28,25 +29,25 @@ pub struct VipFile {
 }
 
 impl VipFile {
-    /// The file's place in a data directory.
     pub fn path(data_dir: &Path) -> PathBuf {
         data_dir.join("guard-vips")
     }
 
-    /// Starts the writing thread. `last` is what the file holds.
+    /// Starts the writer thread. `last` is the file's current content.
     pub fn open(data_dir: &Path, last: Placed) -> io::Result<Self> {
         let path = Self::path(data_dir);
-        // Not bounded by a depth: the guard only sends when an operator changed the VIP groups, and the thread keeps only the newest.
+        // Unbounded, but the guard sends only when VIP groups change and the thread keeps only the
+        // newest set.
         let (writer, sets) = channel();
         thread::Builder::new().name("guard-vips".to_owned()).spawn(move || write_all(&path, &sets))?;
         Ok(Self { writer, last })
     }
 
-    /// Has the file say `placed`, soon.
+    /// Writes `placed` asynchronously.
     pub fn set(&mut self, placed: &Placed) {
         if self.last != *placed {
             self.last.clone_from(placed);
-            // The thread only ends with this sender.
+            // The thread runs as long as this sender exists.
             let _ = self.writer.send(placed.clone());
         }
     }
@@ -58,12 +59,12 @@ fn write_all(path: &Path, sets: &Receiver<Placed>) {
             placed = newer;
         }
         if let Err(error) = write(path, &placed) {
-            tracing::warn!(%error, path = %path.display(), "cannot note which vips are placed");
+            tracing::warn!(%error, path = %path.display(), "cannot record the installed VIPs");
         }
     }
 }
 
-/// Replaces the file as a whole.
+/// Replaces the file atomically.
 fn write(path: &Path, placed: &Placed) -> io::Result<()> {
     let mut text = String::new();
     for (interface, address) in placed {
@@ -74,13 +75,13 @@ fn write(path: &Path, placed: &Placed) -> io::Result<()> {
     fs::rename(new, path)
 }
 
-/// Has the file of a guard that is gone name no address.
+/// Empties the file. No guard may be running.
 pub fn clear(data_dir: &Path) -> io::Result<()> {
     write(&VipFile::path(data_dir), &Placed::new())
 }
 
-/// What the file says; nothing if there is none. A line that is not understood is skipped: sweeping too little is made good by the addresses'
-/// own lifetimes.
+/// Reads the file; a missing one is empty. Invalid lines are skipped, since an address that is
+/// missed expires by its lifetime.
 pub fn read(data_dir: &Path) -> io::Result<Placed> {
     let path = VipFile::path(data_dir);
     match fs::metadata(&path) {
@@ -102,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read_and_what_is_not_understood_is_skipped() {
+    fn round_trip_skips_invalid_lines() {
         let dir = std::env::temp_dir().join(format!("lvs-agent-vips-{}", std::process::id()));
         fs::create_dir_all(&dir).unwrap();
         assert_eq!(read(&dir).unwrap(), Placed::new());

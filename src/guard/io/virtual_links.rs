@@ -1,5 +1,5 @@
-//! Puts the VIPs of virtual routers that have an Ethernet address of their own on a link over their interface. It is made before the first of them comes, and
-//! deleted after the last has gone: frames for that address are then for another director.
+//! Manages the macvlan links for VRRP virtual MAC addresses. A link is created before its first VIP
+//! and deleted after its last, because frames for that MAC then belong to another director.
 
 use crate::{
     base::errors::with_sources,
@@ -14,17 +14,17 @@ use std::{
     net::IpAddr,
 };
 
-/// See the file's first line.
+/// The virtual links and the VIPs on them.
 #[derive(Debug, Default)]
 pub struct VirtualLinks {
-    /// The VIPs that may be on a link, and on which. All others are on the interface itself.
+    /// The link of each VIP that may be on one. Other VIPs are directly on their interface.
     on: BTreeMap<Placement, String>,
-    /// The links that were made and not deleted.
+    /// Links that were created and not yet deleted.
     there: BTreeSet<String>,
 }
 
 impl VirtualLinks {
-    /// Where VIPs are for the kernel.
+    /// Maps placements to the devices that the kernel has them on.
     pub fn places<'a>(&'a self, places: impl IntoIterator<Item = &'a Placement>) -> impl Iterator<Item = (&'a str, IpAddr)> {
         places.into_iter().map(move |place| self.place(place))
     }
@@ -33,10 +33,11 @@ impl VirtualLinks {
         (self.on.get(place).unwrap_or(&place.0).as_str(), place.1)
     }
 
-    /// These VIPs are about to be put on, those of its interface on `link`. What may be elsewhere, because another group had it, is taken off there.
+    /// Prepares to add these VIPs, using `link` for those on its interface. Removes any that
+    /// another group left on a different device.
     ///
     /// # Errors
-    /// The kernel's: they cannot be put on.
+    /// Returns the kernel's error; the VIPs cannot be added then.
     pub async fn prepare(
         &mut self,
         places: &BTreeSet<Placement>,
@@ -63,7 +64,7 @@ impl VirtualLinks {
         Ok(())
     }
 
-    /// Somebody may have deleted it, or its interface is another one by now.
+    /// Creates the link if needed. It may have been deleted, or its parent interface replaced.
     async fn make(&mut self, VirtualLink { over, mac, .. }: &VirtualLink, addresses: &Addresses) -> Result<String, AddressError> {
         let name = virtual_link(over, *mac)?;
         if !self.there.contains(&name) || interface_index(&name).is_err() {
@@ -73,22 +74,22 @@ impl VirtualLinks {
         Ok(name)
     }
 
-    /// These VIPs have been taken off.
+    /// Records that these VIPs were removed.
     pub fn forget(&mut self, places: &BTreeSet<Placement>) {
         self.on.retain(|place, _| !places.contains(place));
     }
 
-    /// Whether [`VirtualLinks::delete_one`] has something to do.
     pub fn has_unused(&self) -> bool {
         self.unused().is_some()
     }
 
-    /// Deletes a link without VIPs. That takes the kernel some milliseconds, in which no VIP should have to wait.
+    /// Deletes one link without VIPs. This takes the kernel a few milliseconds, so call it only
+    /// when no VIP is waiting.
     pub async fn delete_one(&mut self, addresses: &Addresses) {
         let Some(name) = self.unused().cloned() else { return };
         self.there.remove(&name);
         if let Err(error) = addresses.delete_virtual_link(&name).await {
-            tracing::warn!(link = name, error = with_sources(&error), "a link without vips is left until the guard starts again");
+            tracing::warn!(link = name, error = with_sources(&error), "cannot delete an unused virtual MAC link; it stays until the guard restarts");
         }
     }
 
@@ -102,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_link_is_of_use_as_long_as_a_vip_is_on_it() {
+    fn link_is_unused_after_its_last_vip() {
         let place = |interface: &str, last| -> Placement { (interface.to_owned(), [192, 0, 2, last].into()) };
         let (one, two, other) = (place("eth0", 1), place("eth0", 2), place("eth1", 3));
         let on = [&one, &two].map(|place| (place.clone(), "vip4-51-2".to_owned())).into();

@@ -1,5 +1,5 @@
-//! Sends VRRP advertisements, and hears those of other routers, without ever waiting: raw sockets for each interface, open only while a virtual router of this
-//! node has a part in VRRP there.
+//! Non-blocking VRRP I/O. Raw sockets are open on an interface only while a virtual router takes
+//! part there.
 
 mod raw;
 
@@ -13,24 +13,24 @@ use raw::{Packet, RawEar, RawVoice};
 use std::{collections::BTreeMap, future::poll_fn, io, net::IpAddr, sync::Arc, task::Poll};
 use tokio::sync::Notify;
 
-/// Most packets of an interface that are looked at in one turn.
+/// Packets read per interface and turn.
 const MOST_PACKETS: usize = 64;
 
-/// See the file's first line.
+/// The open VRRP sockets.
 #[derive(Debug, Default)]
 pub struct VrrpLinks {
     ears: BTreeMap<(String, bool), RawEar>,
-    /// One of them hears from now on, or never will.
+    /// Notified when a listener has joined the multicast group or failed to.
     joined: Arc<Notify>,
-    /// By interface and source.
+    /// By interface and source address.
     voices: BTreeMap<(String, IpAddr), RawVoice>,
     failing: Repeats<String>,
-    /// Interfaces on which something comes in that is no advertisement.
+    /// Throttles log lines about malformed packets, by interface.
     refusing: Repeats<String>,
 }
 
 impl VrrpLinks {
-    /// Listens on these interfaces and on no others.
+    /// Listens on exactly these interfaces.
     pub fn listen(&mut self, interest: &VrrpInterest) {
         if interest.is_empty() && self.ears.is_empty() {
             return;
@@ -50,12 +50,13 @@ impl VrrpLinks {
         }
     }
 
-    /// Where other routers are heard by now.
+    /// The listeners that have joined the multicast group.
     pub fn ears(&self) -> VrrpInterest {
         self.ears.iter().filter(|(_, opened)| opened.has_joined()).map(|(ear, _)| ear.clone()).collect()
     }
 
-    /// Sends now or not at all: the next advertisement is never far. Returns where it could not be sent, and what the kernel said; `None`: it has gone out.
+    /// Sends without blocking or retrying, since the next advertisement follows soon. On failure
+    /// returns the failed destinations and the kernel's error.
     pub fn send(
         &mut self,
         interface: String,
@@ -67,7 +68,7 @@ impl VrrpLinks {
         let mut unsent = Vec::new();
         for to in to {
             let message = encode_signed(advertisement, trailer, source, *to, form);
-            // One that cannot be reached keeps it from no other.
+            // One unreachable peer must not block the others.
             if let Err(error) = self.voice(&interface, source).and_then(|voice| voice.send(&message, *to)) {
                 unsent.push((*to, error));
             }
@@ -82,26 +83,28 @@ impl VrrpLinks {
         Some((unsent.into_iter().map(|(to, _)| to).collect(), why))
     }
 
-    /// Whether anything is listened for.
+    /// Returns true if any listener is open.
     pub fn is_open(&self) -> bool {
         !self.ears.is_empty()
     }
 
-    /// Waits until there is something to take, or [`VrrpLinks::ears`] may have changed; for ever while nothing is listened for. Cancel-safe.
+    /// Waits for a packet or a change of [`VrrpSockets::listeners`]; forever if nothing is open.
+    /// Cancel-safe.
     pub async fn readable(&self) {
         let heard = poll_fn(|context| {
-            // Not `any`: each has to know whom to wake.
+            // Not `any`: every socket must register the waker.
             let ready = self.ears.values().filter(|ear| ear.is_ready(context)).count();
             if ready > 0 { Poll::Ready(()) } else { Poll::Pending }
         });
-        // Both are cancel-safe: who is notified and not waited for leaves that to the next one.
+        // Both arms are cancel-safe: an unconsumed notification stays for the next wait.
         tokio::select! {
             () = heard => {}
             () = self.joined.notified() => {}
         }
     }
 
-    /// The advertisements that have come in, in their order on each interface. Those that cannot be read are counted, and logged now and then.
+    /// Returns the received advertisements, in order per interface. Malformed ones are included,
+    /// and logged with throttling.
     pub fn take(&mut self) -> Vec<HeardAdvertisement> {
         let (mut heard, mut broken) = (Vec::new(), Vec::new());
         for (ear, socket) in &self.ears {
@@ -125,17 +128,17 @@ impl VrrpLinks {
         }
         for (ear, error) in broken {
             self.ears.remove(&ear);
-            self.failed(&ear.0, "hear", &error);
+            self.failed(&ear.0, "receive", &error);
         }
         heard
     }
 
-    /// Tells of other routers that do not go together with this node's, each now and then.
+    /// Logs mismatched routers, with throttling.
     pub fn tell_of(&mut self, strangers: impl Iterator<Item = String>) {
         let now = BootClock.now();
         for why in strangers {
             if let Some(times) = self.failing.due(&String::new(), &why, now) {
-                tracing::warn!(why, times, "another vrrp router does not go together with this one");
+                tracing::warn!(why, times, "another VRRP router has incompatible settings");
             }
         }
     }
@@ -149,20 +152,20 @@ impl VrrpLinks {
     }
 
     fn refused(&mut self, interface: &str, source: IpAddr, why: WireError, now: BootInstant) {
-        // Its sender chooses the source and what is wrong: neither makes a line of its own.
+        // Throttle by interface only: the sender controls the source and the error.
         if let Some(times) = self.refusing.due(&interface.to_owned(), "", now) {
-            tracing::warn!(interface, %source, %why, times, "packet is no vrrp advertisement, discarded");
+            tracing::warn!(interface, %source, %why, times, "discarded an invalid VRRP packet");
         }
     }
 
     fn failed(&mut self, interface: &str, what: &'static str, error: &io::Error) {
         if let Some(times) = self.failing.due(&interface.to_owned(), &error.to_string(), BootClock.now()) {
-            tracing::warn!(interface, what, %error, times, "cannot speak vrrp, trying again");
+            tracing::warn!(interface, what, %error, times, "VRRP socket error; retrying");
         }
     }
 }
 
-/// Between routers that are named there may be others, which lower the hop limit.
+/// Checks the hop limit only for multicast, since unicast peers may be routed.
 fn read(interface: &str, Packet { source, destination, hop_limit, payload }: &Packet) -> HeardAdvertisement {
     let (source, to_all) = (*source, destination.is_multicast());
     let is_near = if to_all { check_hop_limit(*hop_limit) } else { Ok(()) };

@@ -1,4 +1,4 @@
-//! What the guard hears from the kernel of interfaces and addresses, and whether it has heard all of it.
+//! Follows the kernel's interface and address events, and resynchronises when some were lost.
 
 use crate::{
     clock::BootInstant,
@@ -8,31 +8,29 @@ use crate::{
 };
 use std::{io, net::IpAddr, time::Duration};
 
-/// Where interfaces and addresses cannot be listed, that is tried again after so long.
+/// Retry interval after a failed dump.
 const LIST_AGAIN: Duration = Duration::from_secs(1);
-/// From one list to the next at least, however often something is missed.
+/// Minimum interval between dumps, however often events are lost.
 const LIST_EVERY: Duration = Duration::from_millis(50);
 
-/// What the loop hears of the kernel, and what it makes of it.
+/// The netlink subscription and the state derived from it.
 #[derive(Debug)]
 pub struct Watch {
-    /// The kernel's words.
     pub changes: Changes,
-    /// What is made of them.
     pub sightings: Sightings,
-    /// Everything is to be listed then, since something was missed, or nobody has looked yet.
+    /// Time of the next full dump: at startup, or after lost events.
     list_at: Option<BootInstant>,
     listed_at: Option<BootInstant>,
-    /// A thread of the guard is making a list. What the kernel says meanwhile waits, since it may be newer.
+    /// A helper thread is dumping. Events stay queued meanwhile, since they may be newer.
     is_listing: bool,
-    /// What the worker was last told.
+    /// The problems last sent to the worker.
     pub told: Option<Vec<GuardProblem>>,
     missed: Repeat,
     failing: Repeats<()>,
 }
 
 impl Watch {
-    /// Hears from now on. `own`: this node's own address.
+    /// Subscribes to events. `own` is this node's address.
     pub fn open(own: IpAddr, now: BootInstant) -> io::Result<Self> {
         Ok(Self {
             changes: Changes::open()?,
@@ -46,17 +44,19 @@ impl Watch {
         })
     }
 
-    /// When to look even if nothing changes. While changes are waiting, these wake the loop, which has other work in between. `is_busy` as in [`Sightings::judge`].
+    /// Time of the next check without an event. Queued events wake the loop by themselves.
+    /// `is_busy` is true while the guard changes addresses.
     pub fn deadline(&self, is_busy: bool) -> Option<BootInstant> {
         if self.changes.has_rest() || self.is_listing { None } else { self.list_at.or_else(|| self.sightings.deadline(is_busy)) }
     }
 
-    /// Whether there is something to take. Cancel-safe.
+    /// Waits for events. Cancel-safe.
     pub async fn readable(&self) -> io::Result<()> {
         if self.is_listing { std::future::pending().await } else { self.changes.readable().await }
     }
 
-    /// Takes what the kernel has said. Returns whether that is all: only then can what the leases have done be told from what somebody else has done.
+    /// Applies queued events. Returns true if the state is complete, which is required to tell the
+    /// guard's own changes from other programs'.
     pub fn catch_up(&mut self, now: BootInstant) -> bool {
         if self.is_listing {
             return false;
@@ -66,9 +66,9 @@ impl Watch {
             Taken::Part(changes) => (changes, false),
             Taken::Lost => {
                 if let Some(times) = self.missed.due(now) {
-                    tracing::warn!(times, "changes of interfaces or addresses were missed, listing all of them");
+                    tracing::warn!(times, "missed netlink events; reloading interfaces and addresses");
                 }
-                // What else there is to take is older than the list.
+                // Any remaining events are older than the dump.
                 self.list_soon(now);
                 return false;
             }
@@ -86,14 +86,14 @@ impl Watch {
         self.list_at = Some(self.list_at.unwrap_or(earliest.max(now)));
     }
 
-    /// Whether everything is to be listed now; if so, [`Watch::is_listed`] is to follow.
+    /// Returns true if a dump should start now. Follow with [`InterfaceWatcher::finish_dump`].
     pub fn begins_list(&mut self, now: BootInstant) -> bool {
         let begins = !self.is_listing && self.list_at.is_some_and(|at| now >= at);
         self.is_listing |= begins;
         begins
     }
 
-    /// Everything was listed, or why it could not be. What came while the list was made is waiting.
+    /// Applies a dump's result. Events from during the dump are still queued.
     pub fn is_listed(&mut self, listed: Result<Vec<Change>, String>, now: BootInstant) {
         self.is_listing = false;
         let is_first = self.listed_at.is_none();
@@ -106,7 +106,7 @@ impl Watch {
             Err(why) => {
                 self.list_at = Some(now + LIST_AGAIN);
                 if let Some(times) = self.failing.due(&(), &why, now) {
-                    tracing::error!(error = why, times, "cannot see what is on this node's interfaces, trying again");
+                    tracing::error!(error = why, times, "cannot list interfaces and addresses; retrying");
                 }
             }
         }

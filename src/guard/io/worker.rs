@@ -1,4 +1,4 @@
-//! The worker as the guard sees it: a child process at the other end of a socketpair.
+//! The guard's handle to the worker process and its socket pair.
 
 use crate::{
     guard::{
@@ -29,38 +29,36 @@ use tokio::{
     sync::mpsc,
 };
 
-/// Frames read and not yet looked at. The guard looks at each before the next datagram, so that a few are enough; a full queue holds the worker back.
+/// Inbound queue depth. The guard handles each frame before the next datagram, and a full queue
+/// applies backpressure.
 const FRAMES_QUEUED: usize = 16;
-/// Frames not yet written. The guard sends on changes only; a worker that lets so many pile up does not read.
+/// Outbound queue depth. The guard sends only on changes, so a full queue means that the worker is
+/// not reading.
 const REPLIES_QUEUED: usize = 256;
 
-/// How the worker is started.
 #[derive(Clone, Debug)]
 pub struct WorkerCommand {
-    /// The executable.
     pub program: PathBuf,
-    /// Its arguments. It finds its end of the socketpair by [`GUARD_FD`] in its environment.
+    /// The socket's descriptor is passed separately, in [`GUARD_FD`].
     pub args: Vec<OsString>,
-    /// The way to the script runner, if there is one: every worker is handed the same, by [`RUNNER_FD`].
+    /// The script runner's socket, if any. Every worker inherits it through [`RUNNER_FD`].
     pub runner: Option<Arc<OwnedFd>>,
 }
 
-/// What a worker did.
+/// An event of the worker process.
 #[derive(Debug)]
 pub enum WorkerDid {
-    /// It runs, with this process id, or could not be started.
+    /// The result of spawning it, with its pid.
     Start(io::Result<Option<u32>>),
-    /// It said something.
     Said(ToGuard),
-    /// It said something that is not understood. It is of no use any more.
+    /// It sent an invalid frame and must be killed.
     Broke(FrameError),
-    /// Its process is gone, and reaped.
+    /// It exited and was reaped.
     Exited(io::Result<ExitStatus>),
 }
 
-/// The worker does not read what it is told.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
-#[error("the worker does not read what the guard tells it")]
+#[error("the worker is not reading from the guard")]
 pub struct NotReading;
 
 /// A running worker. Dropping it kills the process.
@@ -72,7 +70,8 @@ pub struct WorkerProcess {
 }
 
 impl WorkerProcess {
-    /// Starts it; one of a node that is `withdrawn` does not put it back in service. The process dies with the calling thread, whatever ends that.
+    /// Spawns the worker. If `withdrawn`, it keeps the node out of service. The process dies with
+    /// the calling thread.
     pub fn start(command: &WorkerCommand, withdrawn: bool) -> io::Result<Self> {
         let (ours, theirs) = StdUnixStream::pair()?;
         let child = spawn(command, &theirs, withdrawn)?;
@@ -81,46 +80,47 @@ impl WorkerProcess {
         let (reader, writer) = UnixStream::from_std(ours)?.into_split();
         let (frame_in, frames) = mpsc::channel(FRAMES_QUEUED);
         let (replies, reply_out) = mpsc::channel(REPLIES_QUEUED);
-        // Both end with the process, which closes its end, or with this value, which closes the queues.
+        // Both tasks end when the process closes its socket, or when this value is dropped.
         tokio::spawn(read_frames(reader, frame_in));
         tokio::spawn(write_frames(writer, reply_out));
         Ok(Self { child, frames, replies })
     }
 
-    /// Its process id, until it has been reaped.
+    /// The pid, until the process is reaped.
     pub fn pid(&self) -> Option<u32> {
         self.child.id()
     }
 
-    /// Waits for what it does next. Cancel-safe.
+    /// Waits for the next event. Cancel-safe.
     pub async fn next(&mut self) -> WorkerDid {
         match self.frames.recv().await {
             Some(Ok(frame)) => WorkerDid::Said(frame),
             Some(Err(why)) => WorkerDid::Broke(why),
-            // It closed its end, as it does on its way out. If it stays all the same, its silence will be noticed.
+            // It closed its socket, as it does on exit. If it keeps running, the heartbeat timeout
+            // catches it.
             None => WorkerDid::Exited(self.child.wait().await),
         }
     }
 
-    /// Tells it something; it is written as soon as it reads.
+    /// Queues a message.
     pub fn tell(&self, what: ToWorker) -> Result<(), NotReading> {
         match self.replies.try_send(what) {
             Ok(()) => Ok(()),
             Err(mpsc::error::TrySendError::Full(_)) => Err(NotReading),
-            // It closed its end: its exit is about to be seen.
+            // It closed its socket, so its exit follows shortly.
             Err(mpsc::error::TrySendError::Closed(_)) => Ok(()),
         }
     }
 
-    /// Tells it something that it can do without, and only while the queue has room for all that it needs.
+    /// Queues an optional message, unless the queue is half full.
     pub fn mention(&self, what: ToWorker) {
         if self.replies.capacity() > REPLIES_QUEUED / 2 {
-            // It may have closed its end: its exit is about to be seen.
+            // It may have closed its socket; its exit follows shortly.
             let _ = self.replies.try_send(what);
         }
     }
 
-    /// SIGKILL; its end still has to be awaited.
+    /// Sends SIGKILL. The exit must still be awaited.
     pub fn kill(&mut self) {
         if let Err(error) = self.child.start_kill() {
             tracing::error!(%error, "cannot kill the worker");
@@ -137,7 +137,8 @@ fn spawn(command: &WorkerCommand, theirs: &StdUnixStream, withdrawn: bool) -> io
         std_command.env(RUNNER_FD, runner.as_raw_fd().to_string());
         kept.push(runner.as_raw_fd());
     }
-    // SAFETY: the first is open until `theirs` is dropped, after the exec, the other as long as `command` lives.
+    // SAFETY: `theirs` is dropped only after the exec, and the runner's socket lives as long as
+    // `command`.
     unsafe { child::tie(&mut std_command, Signal::KILL, kept) };
     environment::tell(&mut std_command, withdrawn);
     Command::from(std_command).kill_on_drop(true).spawn()
@@ -155,7 +156,7 @@ async fn read_frames(mut reader: OwnedReadHalf, frames: mpsc::Sender<Result<ToGu
 async fn write_frames(mut writer: OwnedWriteHalf, mut replies: mpsc::Receiver<ToWorker>) {
     while let Some(reply) = replies.recv().await {
         if let Err(error) = frame::write_frame(&mut writer, &reply, MAX_FRAME_BYTES).await {
-            return tracing::debug!(%error, "worker does not listen any more");
+            return tracing::debug!(%error, "cannot write to the worker");
         }
     }
 }

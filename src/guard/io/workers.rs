@@ -1,4 +1,5 @@
-//! One worker after the other. Each is started on a thread of its own: a machine may need long to load a program, and no lease waits for that.
+//! Spawns successive workers on a dedicated thread, because loading a program can be slow and no
+//! lease may wait for it.
 
 use super::worker::{WorkerCommand, WorkerDid, WorkerProcess};
 use std::{
@@ -8,13 +9,13 @@ use std::{
 };
 use tokio::{runtime::Handle, sync::oneshot};
 
-/// What the thread is asked for: whether the node is withdrawn, and where the process goes.
+/// A spawn request: whether the node is withdrawn, and where to send the process.
 type Order = (bool, oneshot::Sender<io::Result<WorkerProcess>>);
 
-/// The guard's workers. Dropping it kills the one that runs.
+/// The guard's current worker. Dropping this kills it.
 #[derive(Debug)]
 pub struct Workers {
-    /// Not bounded by a depth: the guard asks for the next one when the last is gone.
+    /// Unbounded, but the guard requests a worker only after the last one exited.
     orders: Sender<Order>,
     present: Present,
 }
@@ -22,16 +23,16 @@ pub struct Workers {
 #[derive(Debug)]
 enum Present {
     Nobody,
-    /// On its way.
     Starting(oneshot::Receiver<io::Result<WorkerProcess>>),
     Running(WorkerProcess),
 }
 
 impl Workers {
-    /// Starts the thread, which has the calling thread's rights. It is as long there as this value, and a worker no longer than the thread.
+    /// Starts the spawner thread with the calling thread's capabilities. The thread lives as long
+    /// as this value, and workers die with the thread.
     ///
     /// # Errors
-    /// There is none to be had.
+    /// Fails if the thread cannot be spawned.
     pub fn new(command: WorkerCommand) -> io::Result<Self> {
         let (orders, ordered) = channel();
         let runtime = Handle::current();
@@ -39,15 +40,14 @@ impl Workers {
         Ok(Self { orders, present: Present::Nobody })
     }
 
-    /// Has the next one started. [`Workers::next`] tells of it.
+    /// Requests a new worker. [`Workers::next`] reports the result.
     pub fn start(&mut self, withdrawn: bool) {
         let (ready, coming) = oneshot::channel();
-        // Where there is no thread any more, nothing comes.
+        // If the thread is gone, `next` reports an error.
         let _ = self.orders.send((withdrawn, ready));
         self.present = Present::Starting(coming);
     }
 
-    /// The one that runs.
     pub fn running(&mut self) -> Option<&mut WorkerProcess> {
         match &mut self.present {
             Present::Running(worker) => Some(worker),
@@ -55,11 +55,11 @@ impl Workers {
         }
     }
 
-    /// Waits for what the present one does next, for ever where there is none. Cancel-safe.
+    /// Waits for the current worker's next event; forever if there is none. Cancel-safe.
     pub async fn next(&mut self) -> WorkerDid {
         let (now, did) = match &mut self.present {
             Present::Nobody => std::future::pending().await,
-            Present::Starting(coming) => match coming.await.unwrap_or_else(|_| Err(io::Error::other("no thread starts it"))) {
+            Present::Starting(coming) => match coming.await.unwrap_or_else(|_| Err(io::Error::other("the spawner thread has exited"))) {
                 Ok(worker) => {
                     let pid = worker.pid();
                     (Present::Running(worker), WorkerDid::Start(Ok(pid)))
@@ -79,7 +79,7 @@ impl Workers {
 fn start_all(command: &WorkerCommand, runtime: &Handle, ordered: &Receiver<Order>) {
     let _within = runtime.enter();
     while let Ok((withdrawn, ready)) = ordered.recv() {
-        // One that nobody waits for any more is killed with the value.
+        // If the receiver is gone, dropping the value kills the worker.
         let _ = ready.send(WorkerProcess::start(command, withdrawn));
     }
 }
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_that_has_ended_leaves_room_for_the_next() {
+    async fn new_worker_can_start_after_exit() {
         let (mut workers, did) = first_words("/bin/true").await;
         assert!(matches!(did, WorkerDid::Start(Ok(Some(_)))));
         assert!(workers.running().is_some());
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_that_cannot_be_started_is_told_of() {
+    async fn spawn_failure_is_reported() {
         let (mut workers, did) = first_words("/no/such/program").await;
         assert!(matches!(did, WorkerDid::Start(Err(error)) if error.kind() == io::ErrorKind::NotFound));
         assert!(workers.running().is_none());

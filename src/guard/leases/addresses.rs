@@ -1,4 +1,4 @@
-//! Where the guards of other nodes are reached.
+//! The network addresses of other guards.
 
 use crate::{
     model::NodeId,
@@ -6,37 +6,36 @@ use crate::{
 };
 use std::{collections::BTreeMap, net::SocketAddr};
 
-/// More nodes than that do not hold VIPs; whoever is not remembered is reached by its address in the membership.
+/// Exceeds the number of nodes that hold VIPs. Untracked nodes are reached at their membership
+/// address.
 const MAX_HEARD: usize = 1024;
 
-/// See the file's first line.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Addresses {
-    /// Where voters' guards listen, by the membership told last and by refusals that taught a newer one.
+    /// Voters' addresses, from the last membership and from refusals that named a newer one.
     listening: BTreeMap<NodeId, SocketAddr>,
-    /// Where all members' guards listen. Two candidates that do not vote ask each other nothing, and would not know otherwise.
+    /// All members' addresses. Two non-voting candidates would otherwise never learn each other's.
     members: BTreeMap<NodeId, SocketAddr>,
-    /// Where nodes last spoke from: the only address of one that is a member only as others know.
+    /// Each node's last source address. This is the only address of a member that this node does
+    /// not know yet.
     heard: BTreeMap<NodeId, SocketAddr>,
 }
 
 impl Addresses {
-    /// The worker told the effective membership.
     pub fn membership_is(&mut self, membership: &LeaseMembership) {
         self.listening.clone_from(&membership.addresses);
     }
 
-    /// The worker told where each member's guard listens.
     pub fn members_are(&mut self, members: BTreeMap<NodeId, SocketAddr>) {
         self.members = members;
     }
 
-    /// `from` said something.
+    /// Learns addresses from a received message.
     pub fn heard(&mut self, from: NodeId, source: SocketAddr, message: &LeaseMessage) {
         if self.heard.len() < MAX_HEARD || self.heard.contains_key(&from) {
             self.heard.insert(from, source);
         }
-        // Voters alone are believed here, and there is room for as many as a cluster may have.
+        // Trust only voters for this, and keep the map bounded.
         if let LeaseMessage::Refuse { why: RefusalReason::NewerMembership(newer), .. } = message
             && self.listening.contains_key(&from)
         {
@@ -48,7 +47,8 @@ impl Addresses {
         }
     }
 
-    /// An answer goes where the question came from, everything else where the node listens.
+    /// Responses go to the request's source address, other messages to the node's listening
+    /// address.
     pub fn of(&self, node: NodeId, message: &LeaseMessage) -> Option<SocketAddr> {
         let (heard, listening) = (self.heard.get(&node), self.listening.get(&node).or_else(|| self.members.get(&node)));
         let address = match message {

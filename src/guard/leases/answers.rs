@@ -1,4 +1,4 @@
-//! What the leases make of the kernel's answers to what they wanted done to addresses.
+//! Handles the completions of kernel requests.
 
 use super::{Leases, Placement, Step, work::Work};
 use crate::{
@@ -42,7 +42,7 @@ impl Leases {
         self.keep_time_for_removals();
     }
 
-    /// This node answers for the group no more: its addresses go later.
+    /// The fence is closed, so the group counts as released. Its addresses are removed later.
     pub(super) fn closed(&mut self, group: VipName, step: &mut Step) {
         if self.groups_here.get_mut(&group).is_some_and(|state| state.closed(step.at.now)) {
             self.unsettled = true;

@@ -1,4 +1,5 @@
-//! Renews all leases of this node with one question to each voter, and lets groups rest that another node holds.
+//! Renews all of this node's leases with one request per voter, and pauses requests for groups that
+//! another node holds.
 
 use super::{GroupState, Leases, Step};
 use crate::{
@@ -12,32 +13,34 @@ use crate::{
 };
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc, time::Duration};
 
-/// Of the groups that rest, one is asked for so often all the same, so that guards can compare their clocks.
+/// One paused group still sends a request this often, so that guards can compare their clocks.
 const LONGEST_REST: Duration = Duration::from_secs(1);
 
-/// What this node holds, as one.
+/// State of batched renewal.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Bundle {
     rounds: BundleRounds,
-    /// `None`: it may have changed since.
+    /// Cached batch id. `None` after a change.
     id: Option<BundleId>,
-    /// When a group was last asked for that could have rested.
+    /// Time of the last request for a paused group.
     asked_at: BootInstant,
 }
 
-/// What a group is in the bundle, for a while: as long as this lives, no other set of addresses is at its place.
+/// A snapshot of a group's batch entry. The `Arc` keeps its address set alive, so pointer
+/// comparison is reliable.
 pub(super) type Part = Option<(Life, Arc<BTreeSet<IpAddr>>)>;
 
 impl Bundle {
-    /// The voters are others. (Answers to earlier questions still count where what is held has changed: of a group that came since, a voter that renews what it knew has
-    /// promised it later than that.)
+    /// Invalidates open requests. A change of held groups does not: a voter promised any new group
+    /// later than the batch that it renews, so that promise lasts longer.
     pub fn voters_changed(&mut self) {
         self.rounds.clear();
     }
 }
 
 impl Leases {
-    /// A renewal is due. Renews all that this node holds, unless something of it has to be asked for by itself; returns whether it did.
+    /// Sends a batched renewal unless some lease must be renewed on its own. Returns true if it was
+    /// sent.
     pub(super) fn renew_bundle(&mut self, step: &mut Step) -> bool {
         let may_ask = self.bundle.rounds.may_ask();
         let Some(membership) = self.membership.as_ref().filter(|_| may_ask) else { return false };
@@ -66,7 +69,7 @@ impl Leases {
         true
     }
 
-    /// A voter has answered.
+    /// Handles a voter's response to a batch.
     pub(super) fn bundle_answered(&mut self, by: NodeId, round: Round, is_renewed: bool, step: &mut Step) {
         let Some(membership) = self.membership.as_ref().filter(|membership| membership.has_voter(by)) else { return };
         if !is_renewed {
@@ -91,12 +94,12 @@ impl Leases {
         step.wishes = wishes;
     }
 
-    /// What a group is in the bundle now.
+    /// A group's current batch entry.
     pub(super) fn part(state: &GroupState) -> Part {
         state.lease().in_bundle().map(|(life, addresses)| (life, Arc::clone(addresses)))
     }
 
-    /// A step of a group is done that was `before`.
+    /// Invalidates the batch id if a group's entry differs from `before`.
     pub(super) fn compare_part(&mut self, group: &VipName, before: &Part) {
         let now = self.groups_here.get(group).and_then(Self::part);
         let is_same = match (before, &now) {
@@ -109,8 +112,8 @@ impl Leases {
         }
     }
 
-    /// What a group is told that is due: nothing but that its time has come, or that there is no use in asking, because this node votes, and has promised it to another
-    /// node for longer.
+    /// The event for a holder that is due: a tick, or a pause because the local voter has promised
+    /// the group to another node.
     pub(super) fn due_event(&mut self, group: &VipName, now: BootInstant) -> HolderEvent {
         match self.promised_elsewhere(group, now) {
             Some(until) if now < self.bundle.asked_at + LONGEST_REST => HolderEvent::PromisedUntil(until),
@@ -122,10 +125,10 @@ impl Leases {
         }
     }
 
-    /// The promise that this node's voter had made of a group may be over before its time.
+    /// Wakes a paused holder after the local voter's promise was released early.
     pub(super) fn released(&self, group: &VipName, now: BootInstant) -> Option<HolderEvent> {
         let waits = self.groups_here.contains_key(group) && self.promised_elsewhere(group, now).is_none();
-        // Whoever hands over says so next, and who is to ask when.
+        // Wait briefly: a `HandOver` may follow and set the order.
         waits.then(|| HolderEvent::PromisedUntil(now + self.timing.step * 2))
     }
 

@@ -1,15 +1,16 @@
-//! What is due when: the deadline of all groups together, and what happens at a tick.
+//! Computes the next deadline of all groups and handles ticks.
 
 use super::{Leases, Step, work::Work};
 use crate::{clock::BootInstant, guard::effect::Effect, model::VipName, vip::HolderEvent};
 
 impl Leases {
-    /// When [`LeaseEvent::Tick`](super::LeaseEvent::Tick) is due.
+    /// Time of the next `LeaseEvent::Tick`.
     pub fn deadline(&self) -> Option<BootInstant> {
         self.deadline
     }
 
-    /// What all groups have in common, in one pass. The driver is told until when, at least, what it has on interfaces is under leases, or held by fallback.
+    /// Recomputes the deadline and the earliest expiry in one pass, and renews the fence if that
+    /// expiry changed.
     pub(super) fn take_stock(&mut self, step: &mut Step) {
         (self.deadline, self.elects) = (self.moving_until, false);
         let mut first_end = None;
@@ -23,8 +24,9 @@ impl Leases {
         }
     }
 
-    /// Most urgent first, announcements last: what was let go meanwhile is not announced. With one lease all are renewed, with one question to each voter where that
-    /// will do, and otherwise so that a datagram asks for as many as it holds.
+    /// Runs due work by urgency. Announcements come last, so that a group released meanwhile is not
+    /// announced. When one lease is due, all are renewed: in a batch if possible, and otherwise in
+    /// shared datagrams.
     pub(super) fn tick(&mut self, step: &mut Step) {
         let now = step.at.now;
         let renews = self.groups_here.values().any(|state| state.holds() && is_due(state.holder_deadline(), now));
@@ -57,7 +59,7 @@ impl Leases {
     }
 }
 
-/// The earlier one of two deadlines that there may be.
+/// The earlier of two optional deadlines.
 fn earlier(one: Option<BootInstant>, other: Option<BootInstant>) -> Option<BootInstant> {
     one.into_iter().chain(other).min()
 }

@@ -1,14 +1,14 @@
-//! The fallbacks of all groups among the leases: who is told what, and what the guard listens for.
+//! Drives the fallback state machines of all groups.
 
 use super::{Leases, Step, deadlines::is_due, work::Work};
 use crate::{guard::group_state::FallbackStanding, model::VipName, vip::FallbackEvent};
 use std::{collections::BTreeMap, net::IpAddr};
 
-/// The addresses of which is listened for what other machines say, by ARP or neighbour discovery, by interface and then by address.
+/// The addresses to watch by ARP or neighbour discovery: interface, address, group.
 pub type ArpInterest = BTreeMap<String, BTreeMap<IpAddr, VipName>>;
 
 impl Leases {
-    /// What the guard listens for now: nothing while a majority of the voters answers.
+    /// The addresses to watch now. Empty while a majority responds.
     pub fn arp_interest(&self) -> ArpInterest {
         let mut interest = ArpInterest::new();
         if !self.elects {
@@ -22,12 +22,12 @@ impl Leases {
         interest
     }
 
-    /// Which groups are without a majority here, and where each stands.
+    /// The groups in fallback mode, with this node's role.
     pub fn fallbacks(&self) -> BTreeMap<VipName, FallbackStanding> {
         self.groups_here.iter().filter_map(|(group, state)| Some((group.clone(), state.fallback_standing()?))).collect()
     }
 
-    /// Of these groups, those whose fallback is due.
+    /// Ticks the fallbacks that are due among these groups.
     pub(super) fn tick_fallbacks(&self, due: &[VipName], step: &mut Step) {
         let now = step.at.now;
         let is_due = |group: &&VipName| self.groups_here.get(*group).is_some_and(|state| is_due(state.fallback_deadline(), now));

@@ -1,4 +1,4 @@
-//! Which groups this node has a state for, as the rules change.
+//! Creates and retires group states as the configuration changes.
 
 use super::{GroupState, Leases, Step, work::Work};
 use crate::{
@@ -11,14 +11,14 @@ impl Leases {
     pub(super) fn groups_are(&mut self, orders: Vec<GroupOrder>, step: &mut Step) {
         self.unsettled = true;
         self.moving_until = Some(step.at.now + transition(self.timing.ttl));
-        // For a group that is held by VRRP nobody gets a lease, also who has not heard of that.
+        // Grant no lease for a VRRP group, even to a node with an outdated configuration.
         let by_lease = |order: &GroupOrder| if order.group.vrrp.is_some() { Vec::new() } else { order.candidates.clone() };
         let candidates = orders.iter().map(|order| (order.group.name.clone(), by_lease(order))).collect();
         step.queue.push_back(Work::Voter(VoterEvent::Candidates(candidates)));
         self.orders = orders.into_iter().map(|order| (order.group.name.clone(), order)).collect();
         for (name, state) in &mut self.groups_here {
-            // A group whose holder is to be found otherwise ends here, and begins anew, and so does one that has addresses now, or none any more, or another
-            // Ethernet address.
+            // A group is retired and recreated if it switches between lease and VRRP, gains its
+            // first address, loses its last, or changes its MAC.
             if let Some(order) = self.orders.get(name).filter(|order| state.is_alike(order)) {
                 state.set_order(order.clone());
                 step.queue.push_back(Work::Holder(name.clone(), HolderEvent::Addresses(state.asked_for())));
@@ -29,8 +29,8 @@ impl Leases {
         }
     }
 
-    /// Who may hold a group has a state for it; a state that is no longer wanted retires first and is then cleared away. A group that comes back
-    /// meanwhile gets a new state.
+    /// Creates a state for every eligible group. Unwanted states are retired and then dropped; a
+    /// group that returns meanwhile gets a new state.
     pub(super) fn fill_and_clear_groups(&mut self, step: &mut Step) {
         self.groups_here.retain(|_, state| !state.is_retired());
         let missing: Vec<GroupOrder> = self.orders.values().filter(|order| self.lacks(&order.group.name)).cloned().collect();

@@ -1,5 +1,6 @@
-//! Addresses that go from one group to another: with a rename, a split or a merge of groups. Where this node may hold both, the former one keeps them until the
-//! other, its heir, has the lease, and no removal of one takes off what is the other's by now. Where it may not, the heir's candidates are told.
+//! Moves addresses between groups after a rename, split or merge. If this node is eligible for both
+//! groups, the source keeps the addresses until the target has the lease, and never removes what
+//! the target now holds. Otherwise the target's candidates are notified.
 
 use super::{Effect, GroupState, Leases, Placement, Step, work::Work};
 use crate::{
@@ -12,14 +13,14 @@ use std::{
 };
 
 impl Leases {
-    /// Lets groups have what others have left them, and keeps what they may come to have yet.
+    /// Passes addresses to targets that now hold them, and keeps those that a target may still win.
     pub(super) fn settle_heirs(&mut self, step: &mut Step) {
         let Some(until) = self.moving_until else { return };
         let in_time = step.at.now < until;
         let (mut heirs, mut succeeded) = (BTreeSet::new(), BTreeSet::new());
         for former in self.groups_here.keys().cloned().collect::<Vec<_>>() {
             let (mut ceded, mut kept) = (BTreeSet::new(), BTreeSet::new());
-            // What the kernel is still to put on for it may be there once more.
+            // A pending installation could add the address again.
             let is_settled = self.groups_here.get(&former).is_some_and(|state| !state.is_under_way());
             for (place, heir) in self.inheritances(&former) {
                 let Some(state) = self.groups_here.get(&heir) else { continue };
@@ -37,7 +38,7 @@ impl Leases {
             }
             state.keep(kept);
         }
-        // The former group may have been the last to set their lifetimes.
+        // The source group may have been the last to set their lifetimes.
         self.groups_here.iter_mut().filter(|(group, _)| succeeded.contains(*group)).for_each(|(_, state)| state.refresh_soon());
         for group in self.groups_here.keys() {
             step.queue.push_back(Work::Holder(group.clone(), HolderEvent::Inherits(heirs.contains(group))));
@@ -47,10 +48,11 @@ impl Leases {
         }
     }
 
-    /// What `former` has on interfaces and will not have any more, as far as another group of this node has it by the rules; and which.
+    /// The installed addresses of `source` that now belong to another group on this node, with that
+    /// group.
     fn inheritances(&self, former: &VipName) -> BTreeMap<Placement, VipName> {
         let Some(state) = self.groups_here.get(former) else { return BTreeMap::new() };
-        // One that leaves begins anew under its name, as another kind of group.
+        // A leaving group is recreated under the same name as a different kind of group.
         let is_its_own = |place: &Placement| self.wants(former) && !state.is_leaving() && state.is_of_the_rules(place);
         let heir = |place: &Placement| {
             let has =
@@ -61,7 +63,8 @@ impl Leases {
         leaving.filter_map(|place| Some((place.clone(), heir(place)?))).collect()
     }
 
-    /// Looks through the acts from the one at `from` on: what is on interfaces for other groups is not taken off, and removals are measured.
+    /// Post-processes the effects from index `from` on: protects other groups' addresses from
+    /// removal, and times removals.
     pub(super) fn see_to_acts(&mut self, from: usize, step: &mut Step) {
         for act in step.acts.iter_mut().skip(from) {
             self.spare_others(act);
@@ -69,7 +72,8 @@ impl Leases {
         }
     }
 
-    /// The other groups see to it themselves from now on.
+    /// Drops addresses that another group keeps from a removal. That group is responsible for them
+    /// from now on.
     fn spare_others(&mut self, act: &mut Effect) {
         let (group, leaving) = match act {
             Effect::Remove { group, places, .. } => (group, places),
@@ -91,7 +95,7 @@ impl Leases {
         }
     }
 
-    /// These are off the interface: the voters are told, and candidates of the groups that have them by now.
+    /// Tells the voters about removed addresses, and notes the groups that now own them.
     pub(super) fn have_gone(&mut self, group: &VipName, gone: &BTreeSet<Placement>, step: &mut Step) {
         let Some(state) = self.groups_here.get(group) else { return };
         if gone.is_empty() {
@@ -103,7 +107,7 @@ impl Leases {
         self.passed_on.extend(others.map(|(name, _)| name.clone()));
     }
 
-    /// Tells the other candidates of groups that they may have addresses which were here until now.
+    /// Tells the other candidates of those groups that the addresses are free.
     pub(super) fn pass_on(&mut self, step: &mut Step) {
         for group in std::mem::take(&mut self.passed_on) {
             let Some(order) = self.orders.get(&group) else { continue };
@@ -114,7 +118,8 @@ impl Leases {
     }
 }
 
-/// Whether a group that has just been told of may be held here, as far as one can say: another node that holds it lets go of nothing because of this one.
+/// Returns true if this node may still win a newly configured group. Another holder would not
+/// release it for this node.
 fn may_come_to_hold(state: &GroupState) -> bool {
     match state.state() {
         HolderState::Asking => !state.is_elsewhere(),

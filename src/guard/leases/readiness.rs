@@ -1,4 +1,4 @@
-//! Whether this node is ready to hold each group, and how fit it is.
+//! Decides this node's readiness and fitness for each group.
 
 use super::{GroupState, Leases, Step, work::Work};
 use crate::{
@@ -7,13 +7,13 @@ use crate::{
     vip::HolderEvent,
 };
 
-/// Why a holder lets go whose interface has gone down.
-const LINK_LOST: &str = "its interface cannot carry it";
-/// Why a holder lets go that cannot count its lease.
-const WRONG_CLOCK: &str = "the clock of this node runs at another rate than others'";
+/// Release reason when the interface goes down.
+const LINK_LOST: &str = "its interface is unusable";
+/// Release reason when the clock cannot time a lease.
+const WRONG_CLOCK: &str = "this node's clock rate differs from the voters'";
 
 impl Leases {
-    /// A group whose interface goes down is let go at once.
+    /// A group whose interface goes down is released immediately.
     pub(super) fn links_are(&mut self, barred: Obstacles, step: &mut Step) {
         let before = std::mem::replace(&mut self.barred, barred);
         self.bar_groups();
@@ -21,7 +21,7 @@ impl Leases {
         step.queue.extend(changed.map(|group| Work::Holder(group.clone(), self.readiness(group))));
     }
 
-    /// Whose clock is wrong counts no lease, and if it is too fast no promise.
+    /// A node with a wrong clock holds no lease. With a fast clock it also grants none.
     pub(super) fn clock_is(&mut self, clock: OwnClock, step: &mut Step) {
         self.clock = clock;
         self.voter.set_clock_is_fast(!clock.may_grant());
@@ -40,20 +40,20 @@ impl Leases {
         }
     }
 
-    /// No lease is asked for where VRRP finds the holder.
+    /// A VRRP group never requests a lease.
     pub(super) fn readiness(&self, group: &VipName) -> HolderEvent {
         let is_by_vrrp = self.groups_here.get(group).is_some_and(GroupState::is_by_vrrp);
         HolderEvent::Ready(!is_by_vrrp && self.is_ready(group))
     }
 
-    /// This node is ready to hold a group when its rules are in the kernel, the group's interface can carry it, its clock is good, and the kernel does not keep the
-    /// group waiting.
+    /// This node is ready for a group if the kernel has the configuration, the interface is usable,
+    /// the clock is good, and no installation has timed out.
     pub(super) fn is_ready(&self, group: &VipName) -> bool {
         let is_given_up = self.groups_here.get(group).is_some_and(GroupState::is_given_up);
         self.ready && !self.barred.contains_key(group) && self.clock.may_hold() && !is_given_up
     }
 
-    /// Lets go of those that the kernel has not put on within a lease.
+    /// Releases groups that the kernel has not installed within one lease.
     pub(super) fn give_up_slow(&mut self, due: &[VipName], step: &mut Step) {
         for group in due {
             if self.groups_here.get_mut(group).is_some_and(|state| state.gives_up(step.at.now)) {

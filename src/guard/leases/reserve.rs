@@ -1,17 +1,18 @@
-//! How long before the end of its lease a group is taken off: what the removal of all that this node has takes, as the last removals have shown.
+//! Estimates the removal reserve: the time needed to remove all of this node's addresses before
+//! their leases expire.
 
 use super::Leases;
 use crate::{clock::BootInstant, guard::effect::Effect};
 use std::time::Duration;
 
-/// What removals take varies: twice that is kept free.
+/// Removal times vary, so twice the estimate is reserved.
 const SAFETY: u32 = 2;
-/// No more than this part of a lease is kept free, so that there is time to renew it.
+/// The reserve is at most ttl divided by this, to leave time for renewals.
 const LARGEST_PART: u32 = 6;
-/// How fast a slow removal is forgotten: the estimate falls by an eighth with each that is quicker.
+/// The estimate decays by an eighth with each faster removal.
 const FORGETS: u32 = 8;
 
-/// What removals take: from when the first of some that follow each other is asked for until the last is done.
+/// Measures removal time per address, over each run of overlapping removals.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Removals {
     each: Duration,
@@ -26,14 +27,14 @@ struct UnderWay {
 }
 
 impl Removals {
-    /// A group's addresses are to be removed.
+    /// Records the start of a group's removal.
     fn begin(&mut self, addresses: usize, now: BootInstant) {
         let under_way = self.under_way.get_or_insert(UnderWay { begun: now, groups: 0, addresses: 0 });
         under_way.groups += 1;
         under_way.addresses = under_way.addresses.saturating_add(u32::try_from(addresses).unwrap_or(u32::MAX));
     }
 
-    /// A group's addresses have been removed, or that failed.
+    /// Records the end of a group's removal, successful or not.
     pub fn end(&mut self, now: BootInstant) {
         let Some(under_way) = &mut self.under_way else { return };
         under_way.groups -= 1;
@@ -44,7 +45,7 @@ impl Removals {
         }
     }
 
-    /// What is to be kept free for the removal of so many addresses: `least`, at least.
+    /// The reserve for this many addresses, at least `min`.
     fn reserve(&self, addresses: usize, least: Duration, ttl: Duration) -> Duration {
         let addresses = u32::try_from(addresses).unwrap_or(u32::MAX);
         let wanted = self.each.saturating_mul(addresses).saturating_mul(SAFETY);
@@ -53,14 +54,14 @@ impl Removals {
 }
 
 impl Leases {
-    /// Takes note of what the driver is to do.
+    /// Starts timing if the effect is a removal.
     pub(super) fn note_removal(&mut self, act: &Effect, now: BootInstant) {
         if let Effect::Remove { places, .. } = act {
             self.removals.begin(places.len(), now);
         }
     }
 
-    /// The number of addresses that this node has, or what their removal takes, has changed.
+    /// Updates all holders after the address count or the estimate changed.
     pub(super) fn keep_time_for_removals(&mut self) {
         let addresses = self.groups_here.values().map(|state| state.placed().len()).sum();
         let learned = if self.toggles.learned_reserve {
@@ -84,21 +85,21 @@ mod tests {
     }
 
     #[test]
-    fn the_reserve_grows_with_what_removals_take_and_with_the_addresses() {
+    fn reserve_grows_with_removal_time_and_addresses() {
         let mut removals = Removals::default();
         assert_eq!(removals.reserve(64, LEAST, TTL), LEAST);
         removals.begin(6, at(100));
         removals.begin(2, at(100));
         removals.end(at(103));
-        assert_eq!(removals.reserve(64, LEAST, TTL), LEAST, "not all are done");
+        assert_eq!(removals.reserve(64, LEAST, TTL), LEAST, "a removal is still pending");
         removals.end(at(104));
         assert_eq!(removals.reserve(4, LEAST, TTL), LEAST);
-        assert_eq!(removals.reserve(20, LEAST, TTL), Duration::from_millis(20), "half a millisecond each, twice");
-        assert_eq!(removals.reserve(1000, LEAST, TTL), Duration::from_millis(50), "no more than a sixth of the lease");
+        assert_eq!(removals.reserve(20, LEAST, TTL), Duration::from_millis(20), "twice 0.5 ms per address");
+        assert_eq!(removals.reserve(1000, LEAST, TTL), Duration::from_millis(50), "capped at a sixth of the lease");
     }
 
     #[test]
-    fn a_slow_removal_is_forgotten_by_and_by() {
+    fn slow_removal_decays() {
         let mut removals = Removals::default();
         removals.begin(1, at(0));
         removals.end(at(8));

@@ -1,21 +1,21 @@
-//! What only the simulation sees and sets of the leases.
+//! Accessors for the simulation.
 
 use super::{GroupState, HolderState, LeaseTiming, Leases, Placement};
 use crate::{clock::BootInstant, model::VipName};
 
 impl Leases {
-    /// Asks with another ttl from now on.
+    /// Changes the ttl of future requests.
     #[doc(hidden)]
     pub fn set_timing(&mut self, timing: LeaseTiming) {
         self.timing = timing;
         self.groups_here.values_mut().for_each(|state| state.holder().set_timing(timing));
         self.keep_time_for_removals();
-        // The next tick is due at once, and finds the deadlines anew.
+        // An immediate tick recomputes the deadlines.
         self.deadline = Some(BootInstant::default());
         self.touched = true;
     }
 
-    /// The end of the lease under which this node has `place` for `group`; `None`: it holds no such lease.
+    /// Expiry of the lease under which this node has `place` for `group`, if any.
     #[doc(hidden)]
     pub fn lease_on(&self, group: &VipName, place: &Placement) -> Option<BootInstant> {
         let state =
@@ -26,7 +26,6 @@ impl Leases {
         }
     }
 
-    /// Its groups, and where each stands.
     #[doc(hidden)]
     pub fn states(&self) -> impl Iterator<Item = (&VipName, &GroupState)> {
         self.groups_here.iter()

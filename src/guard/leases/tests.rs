@@ -1,4 +1,4 @@
-//! Tests of `leases` and `state`: three nodes whose acts are carried out in memory.
+//! Tests of `Leases` and `GroupState` on three simulated nodes.
 
 mod epoch;
 mod fallback;
@@ -21,32 +21,32 @@ const D1: NodeId = NodeId(1);
 const D2: NodeId = NodeId(2);
 const WITNESS: NodeId = NodeId(3);
 const START: Duration = Duration::from_secs(1000);
-/// How long before the end of its lifetime a kernel may take an address off.
+/// The kernel may remove an address this long before its lifetime ends.
 const KERNEL_EARLY: Duration = Duration::from_millis(20);
 
-/// One node: what it decided, and what its kernel has and answers for.
+/// One node: its leases, and the addresses that its kernel answers for.
 struct Node {
     leases: Leases,
     kernel: BTreeSet<Placement>,
-    /// Its kernel takes them off then.
+    /// Expiry of the kernel's addresses.
     lasts: Duration,
     announced: usize,
-    /// Its kernel refuses to remove.
+    /// The kernel fails removals.
     stubborn: bool,
-    /// Its kernel refuses to put addresses on, and has no fence.
+    /// The kernel fails installations and has no fence.
     refuses: bool,
-    /// Its kernel keeps waiting whoever wants something of it.
+    /// If set, kernel requests wait in this queue.
     hangs: Option<KernelQueue<Effect>>,
-    /// Datagrams to and from it are lost.
+    /// Datagrams to and from this node are dropped.
     cut: bool,
-    /// Everything it did.
+    /// All effects so far.
     log: Vec<Effect>,
 }
 
-/// Acts are carried out at once, datagrams take a millisecond.
+/// Effects apply instantly; datagrams take a millisecond.
 struct World {
     now: Duration,
-    /// All addresses are of one group, so that one node has them.
+    /// Assert that at most one node has addresses.
     one_holder_only: bool,
     nodes: BTreeMap<NodeId, Node>,
     under_way: VecDeque<(Duration, SocketAddr, SocketAddr, LeaseMessage)>,
@@ -113,7 +113,7 @@ impl World {
         self.carry_out(id, acts);
     }
 
-    /// The kernel does what it has kept waiting.
+    /// Runs the requests that the hung kernel queued.
     fn kernel_goes_on(&mut self, id: NodeId) {
         let mut waiting = self.node(id).hangs.take().unwrap();
         while let Some(act) = waiting.take() {
@@ -168,7 +168,7 @@ impl World {
                     LeaseEvent::Closed(group)
                 }
                 Effect::Announce { .. } => {
-                    assert!(!node.kernel.is_empty(), "{id} announces what it does not have");
+                    assert!(!node.kernel.is_empty(), "{id} announces a VIP that it does not have");
                     node.announced += 1;
                     continue;
                 }
@@ -179,7 +179,7 @@ impl World {
         assert!(holders <= 1 || !self.one_holder_only, "{holders} nodes have the vip");
     }
 
-    /// Lets time pass, from one thing due to the next.
+    /// Advances time, event by event.
     fn run(&mut self, time: Duration) {
         let end = self.now + time;
         loop {
@@ -221,7 +221,7 @@ impl World {
 }
 
 #[test]
-fn the_first_candidate_takes_the_vip_announces_it_and_says_so() {
+fn first_candidate_installs_announces_and_reports() {
     let mut world = World::new(&[D1, D2, WITNESS]);
     world.run_ms(1100);
     assert_eq!(world.holders(), [D1]);
@@ -232,7 +232,7 @@ fn the_first_candidate_takes_the_vip_announces_it_and_says_so() {
 }
 
 #[test]
-fn a_guard_removes_before_it_sends_anything() {
+fn guard_removes_before_sending() {
     let mut world = World::new(&[D1, D2, WITNESS]);
     world.run_ms(100);
     for id in [D1, D2] {
@@ -242,7 +242,7 @@ fn a_guard_removes_before_it_sends_anything() {
             "{first:?}"
         );
     }
-    // Who is no candidate has nothing to remove, and asks nothing.
+    // A non-candidate only sends responses.
     let answers = |act: &Effect| {
         let Effect::Send { message, .. } = act else { return false };
         matches!(message, LeaseMessage::Grant { .. } | LeaseMessage::Refuse { .. } | LeaseMessage::Renewed { .. })
@@ -251,11 +251,11 @@ fn a_guard_removes_before_it_sends_anything() {
 }
 
 #[test]
-fn a_holder_that_is_cut_off_lets_go_and_another_takes_over() {
+fn partitioned_holder_fails_over() {
     let mut world = World::new(&[D1, D2, WITNESS]);
     world.run_ms(1000);
     world.node(D1).cut = true;
-    // `event` asserts that the two never have it at the same time.
+    // `event` asserts that both never have the VIP at once.
     world.run_ms(1000);
     assert_eq!(world.holders(), [D2]);
     world.node(D1).cut = false;
@@ -264,14 +264,14 @@ fn a_holder_that_is_cut_off_lets_go_and_another_takes_over() {
 }
 
 #[test]
-fn retiring_hands_over_at_once_and_ends_with_nothing_held() {
+fn retire_hands_over_immediately() {
     let mut world = World::new(&[D1, D2, WITNESS]);
     world.run_ms(1000);
     world.event(D1, LeaseEvent::RetireAll);
     assert!(world.node(D1).leases.all_retired());
     world.run_ms(10);
     assert_eq!(world.holders(), [D2]);
-    // The group is still in the rules; a node that returns asks for it again.
+    // The group is still configured, so a resumed node requests it again.
     world.event(D1, LeaseEvent::Return);
     world.event(D2, LeaseEvent::RetireAll);
     world.run_ms(10);
@@ -279,7 +279,7 @@ fn retiring_hands_over_at_once_and_ends_with_nothing_held() {
 }
 
 #[test]
-fn nothing_is_released_before_the_kernel_confirms_the_removal() {
+fn release_waits_for_confirmed_removal() {
     let mut world = World::new(&[D1, D2, WITNESS]);
     world.run_ms(1000);
     world.node(D1).stubborn = true;
@@ -287,7 +287,7 @@ fn nothing_is_released_before_the_kernel_confirms_the_removal() {
     world.event(D1, LeaseEvent::RetireAll);
     world.run_ms(120);
     let removals = world.node(D1).log.iter().filter(|act| matches!(act, Effect::Remove { epoch: Some(1), .. })).count();
-    assert_eq!(removals, 3, "at once, after 50 ms, after 100 ms");
+    assert_eq!(removals, 3, "at 0, 50 and 100 ms");
     let released = |world: &mut World| {
         world.node(D1).log.iter().any(|act| matches!(act, Effect::Send { message: LeaseMessage::Release { .. }, .. }))
     };
@@ -300,7 +300,7 @@ fn nothing_is_released_before_the_kernel_confirms_the_removal() {
 }
 
 #[test]
-fn changed_addresses_move_with_the_next_renewal_and_are_announced() {
+fn changed_addresses_are_installed_and_announced() {
     let mut world = World::new(&[D1, D2, WITNESS]);
     world.run_ms(10_000);
     let announced = world.node(D1).announced;
@@ -314,7 +314,7 @@ fn changed_addresses_move_with_the_next_renewal_and_are_announced() {
 }
 
 #[test]
-fn a_former_address_goes_at_once_or_as_soon_as_the_kernel_lets_it() {
+fn dropped_address_is_removed_with_retries() {
     let mut world = World::new(&[D1, D2, WITNESS]);
     world.run_ms(1000);
     let both = || LeaseEvent::Groups(vec![order(&["192.0.2.10", "192.0.2.11"])]);
@@ -336,7 +336,7 @@ fn a_former_address_goes_at_once_or_as_soon_as_the_kernel_lets_it() {
 }
 
 #[test]
-fn candidates_that_do_not_vote_reach_each_other() {
+fn non_voting_candidates_reach_each_other() {
     let mut world = World::new(&[WITNESS]);
     for id in [D1, D2, WITNESS] {
         world.event(id, LeaseEvent::Members([D1, D2, WITNESS].map(|member| (member, address(member))).into()));
@@ -349,7 +349,7 @@ fn candidates_that_do_not_vote_reach_each_other() {
 }
 
 #[test]
-fn a_group_that_leaves_the_rules_is_let_go_and_comes_back_anew() {
+fn deleted_group_is_released_and_can_return() {
     let mut world = World::new(&[D1, D2, WITNESS]);
     world.run_ms(1000);
     [D1, D2, WITNESS].into_iter().for_each(|id| world.event(id, LeaseEvent::Groups(vec![])));
@@ -365,15 +365,15 @@ fn a_group_that_leaves_the_rules_is_let_go_and_comes_back_anew() {
 }
 
 #[test]
-fn a_candidate_without_a_vote_is_answered_where_it_asked_from() {
-    // D1 is in no membership, so nobody has been told where it listens.
+fn response_goes_to_request_source() {
+    // D1 is in no membership, so its listening address is unknown.
     let mut world = World::new(&[D2, WITNESS]);
     world.run_ms(1000);
     assert_eq!(world.holders(), [D1]);
 }
 
 #[test]
-fn a_single_voter_grants_to_itself_without_a_network() {
+fn single_voter_needs_no_network() {
     let mut world = World::new(&[D1]);
     world.node(D1).cut = true;
     world.run_ms(1000);
@@ -381,7 +381,7 @@ fn a_single_voter_grants_to_itself_without_a_network() {
 }
 
 #[test]
-fn who_speaks_in_this_nodes_name_is_not_heard() {
+fn datagram_from_own_node_id_is_ignored() {
     let mut world = World::new(&[D1, D2, WITNESS]);
     world.run_ms(1000);
     let release = LeaseMessage::Release { group: web(), round: u64::MAX, life: 7 };

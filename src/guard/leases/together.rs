@@ -1,4 +1,4 @@
-//! Groups that are held by VRRP and move together: this node is MASTER of all of them, or of none.
+//! VRRP sync groups: this node is MASTER of all member groups or of none.
 
 use super::{GroupState, Leases, Step, work::Work};
 use crate::{
@@ -8,15 +8,15 @@ use crate::{
 };
 
 impl Leases {
-    /// All groups that move together with this one, itself among them; none: it moves alone.
+    /// All members of the group's sync group, including itself. Empty if it has none.
     fn together_with(&self, group: &VipName) -> impl Iterator<Item = &VipName> {
-        // Where it moves alone, as most do, the others are not looked through: each of a thousand groups is asked for this.
+        // Skip the scan in the common case: this is called for each of up to a thousand groups.
         let sync = self.orders.get(group).and_then(sync_of);
         let all_of = move |sync| self.orders.iter().filter(move |(_, order)| sync_of(order) == Some(sync));
         sync.into_iter().flat_map(all_of).map(|(name, _)| name)
     }
 
-    /// After each step of a virtual router: those that move with it follow.
+    /// Propagates a router's state to its sync group. Call after each router step.
     pub(super) fn move_together(&mut self, group: &VipName, step: &mut Step) {
         let together: Vec<VipName> = self.together_with(group).cloned().collect();
         if together.is_empty() {
@@ -30,21 +30,22 @@ impl Leases {
         }
     }
 
-    /// How fit this node is for all that moves with the group: with a priority of its own, one of them could go to another router, and none would follow.
+    /// The lowest fitness in the sync group. With different priorities, one member could move to
+    /// another router without the rest.
     pub(super) fn fitness_together(&self, group: &VipName) -> Fitness {
         let least = self.together_with(group).map(|group| self.fitness_for(group)).min();
         least.unwrap_or_else(|| self.fitness_for(group))
     }
 
-    /// These obstacles, and those of groups that move together with one that cannot be held here.
+    /// Adds a blocker for every group whose sync group has a blocked member.
     pub(super) fn of_all_together(&self, own: Obstacles) -> Obstacles {
         let cannot = |group: &&VipName| own.contains_key(*group) || !self.groups_here.contains_key(*group);
         let why = |group: &VipName| {
             let other = self.together_with(group).find(cannot)?;
-            Some((group.clone(), format!("VIP group {other}, which moves with it, cannot be held here")))
+            Some((group.clone(), format!("VIP group {other} in the same sync group cannot be held here")))
         };
         let follow: Obstacles = self.groups_here.keys().filter_map(why).collect();
-        // A reason of its own is nearer to the cause.
+        // A group's own blocker wins, since it is closer to the cause.
         follow.into_iter().chain(own).collect()
     }
 }

@@ -1,4 +1,4 @@
-//! What the leases tell of themselves.
+//! Read-only views of the leases.
 
 use super::{GroupState, Leases, Placement};
 use crate::{
@@ -8,13 +8,14 @@ use crate::{
 use std::collections::BTreeSet;
 
 impl Leases {
-    /// What the worker is told.
+    /// The state of every group, as reported to the worker.
     pub fn ownership(&self) -> Ownership {
         let holding = |group| self.groups_here.get(group).map_or(Holding::NotHeld, GroupState::holding);
         self.orders.keys().map(|group| (group.clone(), holding(group))).collect()
     }
 
-    /// What keeps this node from taking groups: what the kernel said when it last tried, its clock, or their interface.
+    /// Reasons why this node cannot hold groups: kernel errors, its clock, VRRP faults and
+    /// interfaces.
     pub fn obstacles(&self) -> Obstacles {
         let refused = self.groups_here.iter().filter_map(|(group, state)| Some((group.clone(), state.refused()?.to_owned())));
         let clock = self.clock.trouble().into_iter();
@@ -23,12 +24,12 @@ impl Leases {
         self.of_all_together(refused.chain(clock).chain(of_routers).chain(self.barred.clone()).collect())
     }
 
-    /// What was last told by [`LeaseEvent::Links`](super::LeaseEvent::Links).
+    /// The last value of `LeaseEvent::Links`.
     pub fn barred(&self) -> &Obstacles {
         &self.barred
     }
 
-    /// What is on interfaces because of them.
+    /// The addresses that the leases have on interfaces.
     pub fn claims(&self) -> Claims {
         let held = |(group, state): (&VipName, &GroupState)| Some((group.clone(), state.stays_at()?.clone()));
         Claims {
@@ -37,12 +38,12 @@ impl Leases {
         }
     }
 
-    /// Every address that this node has or may come to have on an interface.
+    /// Every address that this node has installed or may install.
     pub fn places(&self) -> BTreeSet<Placement> {
         self.groups_here.values().flat_map(GroupState::places).collect()
     }
 
-    /// After [`LeaseEvent::RetireAll`](super::LeaseEvent::RetireAll): nothing is held, and everything has been released.
+    /// Returns true once everything is released after `LeaseEvent::RetireAll`.
     pub fn all_retired(&self) -> bool {
         self.groups_here.values().all(GroupState::is_retired)
     }

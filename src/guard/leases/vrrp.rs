@@ -1,4 +1,4 @@
-//! The virtual routers of groups whose holder is found by VRRP: who is told what, and what the guard listens for.
+//! Drives the virtual routers of all VRRP groups.
 
 use super::{Leases, Step, deadlines::is_due, work::Work};
 use crate::{
@@ -12,50 +12,48 @@ use std::{
     net::IpAddr,
 };
 
-/// The interfaces on which advertisements are listened for, each with whether that is by IPv4.
+/// The interfaces on which to listen for advertisements, each with a flag for IPv4.
 pub type VrrpInterest = BTreeSet<(String, bool)>;
 
-/// The address from which this node speaks VRRP for each group. A group whose interface has none is not named.
+/// The source address of each VRRP group. Groups whose interface has none are absent.
 pub type VrrpSources = BTreeMap<VipName, IpAddr>;
 
 impl Leases {
-    /// What the guard listens for by VRRP now.
+    /// The interfaces to listen on now.
     pub fn vrrp_interest(&self) -> VrrpInterest {
         let listening = self.groups_here.values().filter_map(GroupState::listens_on);
         listening.map(|(interface, is_ipv4)| (interface.to_owned(), is_ipv4)).collect()
     }
 
-    /// What was last told by [`LeaseEvent::VrrpSources`](super::LeaseEvent::VrrpSources).
     pub fn vrrp_sources(&self) -> &VrrpSources {
         &self.vrrp_sources
     }
 
-    /// What was last told by [`LeaseEvent::VrrpEars`](super::LeaseEvent::VrrpEars).
     pub fn vrrp_ears(&self) -> &VrrpInterest {
         &self.vrrp_ears
     }
 
-    /// Groups for which this node's own advertisements do not go out, one line each.
+    /// A problem for each group whose advertisements cannot be sent.
     pub fn unsent(&self) -> impl Iterator<Item = GuardProblem> {
         self.groups_here.values().filter_map(GroupState::unsent)
     }
 
-    /// What is wrong with other routers that have the id of a group, one line each.
+    /// A problem for each mismatched router that shares a group's VRID.
     pub fn strangers(&self) -> impl Iterator<Item = GuardProblem> {
         self.groups_here.values().flat_map(GroupState::strangers)
     }
 
-    /// Groups that this node cannot hold because it has no address to speak VRRP from, and why.
+    /// Blockers for VRRP groups without a source address.
     pub(super) fn mute_routers(&self) -> impl Iterator<Item = (VipName, String)> {
         let mute = self.groups_here.iter().filter(|(group, state)| state.is_by_vrrp() && !self.vrrp_sources.contains_key(*group));
-        mute.map(|(group, _)| (group.clone(), "its interface has no address of its own from which VRRP can be spoken".to_owned()))
+        mute.map(|(group, _)| (group.clone(), "its interface has no source address for VRRP".to_owned()))
     }
 
-    /// Groups in which this node takes no part because of what it watches on itself, and why.
+    /// Blockers for VRRP groups with a failing track.
     pub(super) fn faulty_routers(&self) -> impl Iterator<Item = (VipName, String)> {
         let faulty =
             self.groups_here.iter().filter(|(group, state)| state.is_by_vrrp() && self.fitness_for(group) == Fitness::NONE);
-        faulty.map(|(group, _)| (group.clone(), "one of its tracks fails, which by VRRP is a fault".to_owned()))
+        faulty.map(|(group, _)| (group.clone(), "a failing track puts it in VRRP FAULT state".to_owned()))
     }
 
     pub(super) fn vrrp_sources_are(&mut self, sources: VrrpSources, step: &mut Step) {
@@ -73,7 +71,7 @@ impl Leases {
         step.queue.extend(by_vrrp.map(|(group, _)| Work::Vrrp(group.clone(), VrrpEvent::Look)));
     }
 
-    /// What has a group go to another director. By VRRP priorities say which one follows.
+    /// The work for a switchover. With VRRP, priorities choose the successor.
     pub(super) fn switchover(&self, group: VipName, to: NodeId) -> Work {
         if self.groups_here.get(&group).is_some_and(GroupState::is_by_vrrp) {
             Work::Vrrp(group, VrrpEvent::GiveWay)
@@ -82,12 +80,12 @@ impl Leases {
         }
     }
 
-    /// Whether an advertisement is for a virtual router of this node.
+    /// Returns true if an advertisement is for one of this node's virtual routers.
     pub fn is_concerned(&self, heard: &HeardAdvertisement) -> bool {
         self.groups_here.values().any(|state| state.concerns(heard))
     }
 
-    /// Whether a group of the rules has this VRRP id on that interface, whoever may hold it.
+    /// Returns true if any configured group uses this VRID on the interface.
     pub fn has_vrid(&self, interface: &str, vrid: u8) -> bool {
         let mut groups = self.orders.values().map(|order| &order.group).filter(|group| group.interface == interface);
         groups.any(|group| group.vrrp.as_ref().is_some_and(|instance| instance.vrid == vrid))
@@ -98,7 +96,7 @@ impl Leases {
         step.queue.extend(concerned.map(|(group, _)| Work::Vrrp(group.clone(), VrrpEvent::Heard(heard.clone()))));
     }
 
-    /// Of these groups, those whose virtual router is due.
+    /// Ticks the routers that are due among these groups.
     pub(super) fn tick_routers(&self, due: &[VipName], step: &mut Step) {
         let now = step.at.now;
         let is_due = |group: &&VipName| self.groups_here.get(*group).is_some_and(|state| is_due(state.vrrp_deadline(), now));
@@ -122,13 +120,13 @@ impl Leases {
         self.move_together(group, step);
     }
 
-    /// Whether the other routers of the group can be heard.
+    /// Returns true if the group's advertisements can be received.
     fn hears_routers(&self, group: &VipName) -> bool {
         let link = self.groups_here.get(group).and_then(GroupState::vrrp_link);
         link.is_some_and(|(interface, is_ipv4)| self.vrrp_ears.contains(&(interface.to_owned(), is_ipv4)))
     }
 
-    /// How fit this node is to hold the group by VRRP; `None`: it is not to have it.
+    /// This node's fitness for a VRRP group, or `None` if it is not eligible.
     fn may_route(&self, group: &VipName) -> Option<Fitness> {
         let stays = self.groups_here.get(group).is_some_and(|state| !state.is_leaving());
         let may = stays && self.wants(group) && self.is_ready(group);

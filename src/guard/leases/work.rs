@@ -1,4 +1,4 @@
-//! What is left to do of a step: which side of this node is told what.
+//! The internal work queue of a step.
 
 use crate::{
     guard::group_state::VrrpEvent,
@@ -6,14 +6,14 @@ use crate::{
     vip::{FallbackEvent, HolderEvent, LeaseMessage, Round, VoterEvent},
 };
 
-/// Something that a side is to be told.
+/// An event for one of this node's state machines.
 #[derive(Clone, Debug)]
 pub(super) enum Work {
     Voter(VoterEvent),
     Holder(VipName, HolderEvent),
     Fallback(VipName, FallbackEvent),
     Vrrp(VipName, VrrpEvent),
-    /// A voter has renewed all that this node holds, or not.
+    /// A voter's response to a batched renewal.
     Bundle {
         by: NodeId,
         round: Round,
@@ -21,7 +21,7 @@ pub(super) enum Work {
     },
 }
 
-/// Which side a message is for.
+/// Routes a message to its state machine.
 pub(super) fn routed(from: NodeId, message: LeaseMessage) -> Work {
     match message {
         LeaseMessage::Ask { .. } | LeaseMessage::Release { .. } | LeaseMessage::Renew { .. } => {

@@ -1,19 +1,20 @@
-//! From which address of its interfaces this node speaks VRRP. Pure.
+//! Chooses the source address for VRRP advertisements.
 
 use super::{Sightings, Speaking};
 use crate::{guard::protocol::GroupOrder, model::VipName, vrrp::advertised};
 use std::{collections::BTreeMap, net::IpAddr};
 
 impl Sightings {
-    /// Where a group is advertised; `None`: it is held by a lease.
+    /// Returns `None` for a leased group.
     pub(super) fn speaks(order: &GroupOrder) -> Option<(VipName, Speaking)> {
         let peers = order.group.vrrp.as_ref()?.peers.clone();
         let is_ipv4 = advertised(&order.group).first()?.is_ipv4();
         Some((order.group.name.clone(), Speaking { interface: order.group.interface.clone(), is_ipv4, peers }))
     }
 
-    /// For each group that is held by VRRP, the address of its interface that is no VIP: one that is among the peers, which listen to no other; this node's own if it
-    /// is there; otherwise the lowest. Over IPv6 it is link-local (RFC 9568 §5.1.2.1), unless the peers know another one.
+    /// Chooses a non-VIP address on each VRRP group's interface. Prefers one listed in `peers`,
+    /// since peers accept no other; then this node's own; then the lowest. For IPv6 it must be
+    /// link-local (RFC 9568 §5.1.2.1) unless listed in `peers`.
     pub fn vrrp_sources(&self) -> BTreeMap<VipName, IpAddr> {
         self.speaking.iter().filter_map(|(group, speaking)| Some((group.clone(), self.source_on(speaking)?))).collect()
     }

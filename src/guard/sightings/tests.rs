@@ -1,4 +1,4 @@
-//! Tests of `sightings`.
+//! Tests of the interface monitor.
 
 use super::*;
 use crate::{
@@ -76,7 +76,7 @@ fn stray(interface: &str) -> Stray {
 }
 
 #[test]
-fn vrrp_is_spoken_from_the_address_that_the_peers_know_and_over_ipv6_otherwise_from_a_link_local_one() {
+fn vrrp_source_prefers_peer_and_link_local_addresses() {
     let mut sightings = machine(&[ME], LinkState::Up);
     for own in ["10.0.0.12", "10.0.0.11", "2001:db8::12", "fe80::12"] {
         sightings.change(address(ETH1, own, 64, false), at(0));
@@ -99,13 +99,13 @@ fn vrrp_is_spoken_from_the_address_that_the_peers_know_and_over_ipv6_otherwise_f
 }
 
 #[test]
-fn a_director_whose_link_is_down_is_barred_and_so_is_one_without_the_interface_and_a_server_is_not() {
+fn down_or_missing_link_blocks_only_candidates() {
     let mut sightings = machine(&[ME, OTHER], LinkState::NoCarrier);
     let barred = Judgement { barred: barred("its interface eth1 has no carrier"), ..Judgement::default() };
     assert_eq!(sightings.judge(&Claims::default(), false, at(0)), barred);
     assert_eq!(
         sightings.problems().iter().map(crate::model::Problem::line).collect::<Vec<_>>(),
-        ["interface eth1 of this node has no carrier: VIP group web is left to other directors until it is up"]
+        ["interface eth1 has no carrier: bring it up; until then VIP group web is left to other directors"]
     );
     assert_eq!(sightings.judge(&Claims::default(), false, at(1)), barred);
     sightings.change(Change::LinkGone { index: ETH1 }, at(2));
@@ -115,12 +115,12 @@ fn a_director_whose_link_is_down_is_barred_and_so_is_one_without_the_interface_a
 }
 
 #[test]
-fn a_holder_is_barred_at_once_and_again_free_when_its_link_has_been_up_for_a_second() {
+fn link_blocks_at_once_and_recovers_after_a_second() {
     let mut sightings = machine(&[ME, OTHER], LinkState::Up);
     sightings.change(address(ETH1, "192.0.2.10", 32, false), at(10));
     assert_eq!(sightings.judge(&held(), false, at(10)), Judgement::default());
     sightings.change(link(ETH1, "eth1", LinkState::SetDown), at(20));
-    assert_eq!(sightings.judge(&held(), false, at(20)).barred, barred("its interface eth1 is set down"));
+    assert_eq!(sightings.judge(&held(), false, at(20)).barred, barred("its interface eth1 is administratively down"));
     sightings.change(address(ETH1, "192.0.2.10", 32, true), at(20));
     sightings.change(link(ETH1, "eth1", LinkState::Up), at(30));
     let settling = barred("its interface eth1 has been up for less than a second");
@@ -132,7 +132,7 @@ fn a_holder_is_barred_at_once_and_again_free_when_its_link_has_been_up_for_a_sec
 }
 
 #[test]
-fn a_link_that_was_down_too_shortly_to_be_seen_keeps_its_vip_which_is_put_on_and_announced_again() {
+fn brief_flap_restores_and_announces_vip() {
     let mut sightings = machine(&[ME, OTHER], LinkState::Up);
     sightings.change(address(ETH1, "192.0.2.10", 32, false), at(10));
     sightings.change(link(ETH1, "eth1", LinkState::SetDown), at(20));
@@ -143,13 +143,13 @@ fn a_link_that_was_down_too_shortly_to_be_seen_keeps_its_vip_which_is_put_on_and
 }
 
 #[test]
-fn a_vip_that_is_gone_where_it_is_held_is_put_back_at_once_and_each_time_50_ms_later() {
+fn missing_vip_is_restored_at_most_every_50_ms() {
     let mut sightings = machine(&[ME, OTHER], LinkState::Up);
     let back = Judgement { disturbed: vec![web()], ..Judgement::default() };
     assert_eq!(sightings.judge(&held(), false, at(0)), back);
     assert_eq!(sightings.judge(&held(), false, at(1)), Judgement::default());
     assert_eq!(sightings.deadline(false), Some(at(50)));
-    // With another prefix length it is somebody else's, whose it will be gone with.
+    // An address with another prefix length belongs to another program and does not count.
     sightings.change(address(ETH1, "192.0.2.10", 24, false), at(2));
     assert_eq!(sightings.judge(&held(), false, at(50)), back);
     sightings.change(address(ETH1, "192.0.2.10", 32, false), at(51));
@@ -158,7 +158,7 @@ fn a_vip_that_is_gone_where_it_is_held_is_put_back_at_once_and_each_time_50_ms_l
 }
 
 #[test]
-fn a_vip_is_a_stray_on_any_interface_but_lo_and_where_the_leases_have_put_it() {
+fn vip_outside_lo_and_leases_is_unexpected() {
     let mut sightings = machine(&[OTHER], LinkState::Up);
     sightings.change(address(1, "192.0.2.10", 32, false), at(0));
     assert_eq!(sightings.judge(&Claims::default(), false, at(0)), Judgement::default());
@@ -170,16 +170,16 @@ fn a_vip_is_a_stray_on_any_interface_but_lo_and_where_the_leases_have_put_it() {
         assert_eq!(sightings.taken_off(&found, Ok(()), at(0)), 1);
     }
     let claims = Claims { ours: held().ours, held: BTreeMap::new() };
-    assert_eq!(sightings.judge(&claims, false, at(1)).strays, [stray("eth0")], "not where it is being put on or taken off");
+    assert_eq!(sightings.judge(&claims, false, at(1)).strays, [stray("eth0")], "not where a lease is changing it");
     assert!(
-        sightings.problems()[0].to_string().contains("has put 192.0.2.10 of VIP group web on eth0 of this node"),
+        sightings.problems()[0].to_string().contains("192.0.2.10 of VIP group web from eth0: another program added it"),
         "{:?}",
         sightings.problems()
     );
 }
 
 #[test]
-fn a_vip_on_a_dummy_interface_is_a_stray_but_on_a_real_server_that_is_silent_about_it() {
+fn real_server_may_keep_vip_on_dummy_interface() {
     let mut sightings = machine(&[OTHER], LinkState::Up);
     sightings.change(link(9, "dummy0", LinkState::Up), at(0));
     sightings.change(address(9, "192.0.2.10", 32, false), at(0));
@@ -190,11 +190,11 @@ fn a_vip_on_a_dummy_interface_is_a_stray_but_on_a_real_server_that_is_silent_abo
     sightings.set_groups(&orders, ME);
     assert_eq!(sightings.found(&BTreeSet::new()), [stray("eth0")]);
     sightings.change(address(9, "192.0.2.10", 24, false), at(0));
-    assert_eq!(sightings.found(&BTreeSet::new()), [stray("dummy0"), stray("eth0")], "with its network");
+    assert_eq!(sightings.found(&BTreeSet::new()), [stray("dummy0"), stray("eth0")], "with a network prefix");
 }
 
 #[test]
-fn a_vip_on_a_link_over_its_interface_is_where_it_should_be() {
+fn vip_on_virtual_link_counts_for_its_parent() {
     let mut sightings = machine(&[ME, OTHER], LinkState::Up);
     sightings.change(link(9, "vip4-51-3", LinkState::Up), at(0));
     assert!(sightings.change(address(9, "192.0.2.10", 32, false), at(0)));
@@ -205,7 +205,7 @@ fn a_vip_on_a_link_over_its_interface_is_where_it_should_be() {
 }
 
 #[test]
-fn an_address_that_becomes_a_vip_is_found_and_a_nodes_own_address_is_left() {
+fn new_vip_is_found_but_own_address_is_spared() {
     let mut sightings = machine(&[OTHER], LinkState::Up);
     sightings.set_groups(&[], ME);
     sightings.change(address(ETH0, "192.0.2.10", 24, false), at(0));
@@ -217,10 +217,10 @@ fn an_address_that_becomes_a_vip_is_found_and_a_nodes_own_address_is_left() {
 }
 
 #[test]
-fn a_new_list_replaces_addresses_and_tells_what_has_changed_since() {
+fn dump_replaces_state() {
     let mut sightings = machine(&[ME, OTHER], LinkState::Up);
     sightings.change(address(ETH1, "192.0.2.10", 32, false), at(0));
-    assert!(!sightings.change(address(9, "192.0.2.10", 32, false), at(0)), "nobody has told of that interface");
+    assert!(!sightings.change(address(9, "192.0.2.10", 32, false), at(0)), "the interface is unknown");
     let links = [link(ETH1, "eth1", LinkState::Up), link(9, "eth9", LinkState::Up)];
     sightings.list(links.into_iter().chain([address(9, "192.0.2.10", 32, false)]).collect(), false, at(1));
     let judgement = sightings.judge(&held(), false, at(1));
@@ -228,14 +228,14 @@ fn a_new_list_replaces_addresses_and_tells_what_has_changed_since() {
 }
 
 #[test]
-fn a_renewal_of_what_is_there_is_no_news_and_all_else_is() {
+fn address_refresh_is_not_a_change() {
     let mut sightings = machine(&[ME], LinkState::Up);
-    assert!(sightings.has_news(false, at(0)), "nobody has judged yet");
+    assert!(sightings.has_news(false, at(0)), "not assessed yet");
     sightings.change(address(ETH1, "192.0.2.10", 32, false), at(0));
     assert_eq!(sightings.judge(&held(), false, at(0)), Judgement::default());
     assert!(!sightings.has_news(false, at(1)));
     sightings.change(address(ETH1, "192.0.2.10", 32, false), at(1));
-    assert!(!sightings.has_news(false, at(1)), "the same address, for longer");
+    assert!(!sightings.has_news(false, at(1)), "only the lifetime changed");
     for change in [
         address(ETH1, "192.0.2.10", 32, true),
         address(ETH1, "192.0.2.10", 24, false),
@@ -246,6 +246,6 @@ fn a_renewal_of_what_is_there_is_no_news_and_all_else_is() {
         assert!(sightings.has_news(false, at(2)), "{change:?}");
         sightings.judge(&Claims::default(), false, at(2));
     }
-    // A stray is judged again without a change.
+    // An unexpected address is reassessed without an event.
     assert!(sightings.has_news(false, at(600_000)));
 }

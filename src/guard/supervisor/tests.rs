@@ -1,4 +1,4 @@
-//! The worker's life, told event by event.
+//! Supervisor tests.
 
 use super::*;
 
@@ -12,7 +12,7 @@ fn wait(worker: &mut Supervisor) -> (u128, Vec<WorkerOrder>) {
     ((now - at(0)).as_millis(), worker.step(WorkerEvent::Tick, now))
 }
 
-/// A worker that runs since 0.
+/// A worker running since time 0.
 fn running() -> Supervisor {
     let mut worker = Supervisor::new(at(0));
     assert_eq!(wait(&mut worker), (0, vec![WorkerOrder::Start]));
@@ -23,7 +23,7 @@ fn running() -> Supervisor {
 }
 
 #[test]
-fn pauses_double_up_to_five_seconds_and_start_over_after_a_healthy_life() {
+fn backoff_doubles_and_resets_after_healthy_run() {
     let mut worker = running();
     let mut now = at(0);
     let mut pauses = Vec::new();
@@ -42,7 +42,8 @@ fn pauses_double_up_to_five_seconds_and_start_over_after_a_healthy_life() {
     assert_eq!(worker.deadline(), Some(now + FIRST_PAUSE));
 }
 
-/// When a worker that ended at 1 s gives the VIPs away, if this becomes of every attempt to start another.
+/// Times at which the node becomes the last resort, if the worker exits at 1 s and every restart
+/// gives these events.
 fn handed_over_if(every_start: &[WorkerEvent]) -> Vec<u128> {
     let mut worker = running();
     worker.step(WorkerEvent::Exited, at(1000));
@@ -61,17 +62,17 @@ fn handed_over_if(every_start: &[WorkerEvent]) -> Vec<u128> {
 }
 
 #[test]
-fn vips_are_handed_over_once_when_no_worker_comes_up_within_the_grace() {
+fn failed_starts_hand_over_once_after_grace() {
     assert_eq!(handed_over_if(&[WorkerEvent::StartFailed]), [11_000]);
 }
 
 #[test]
-fn a_worker_that_dies_at_every_start_does_not_keep_the_vips() {
+fn crash_loop_hands_over() {
     assert_eq!(handed_over_if(&[WorkerEvent::Started, WorkerEvent::Heard, WorkerEvent::Exited]), [11_000]);
 }
 
 #[test]
-fn a_worker_that_is_back_in_time_keeps_the_vips() {
+fn timely_restart_keeps_vips() {
     let mut worker = running();
     worker.step(WorkerEvent::Exited, at(1000));
     assert_eq!(wait(&mut worker), (1100, vec![WorkerOrder::Start]));
@@ -82,24 +83,24 @@ fn a_worker_that_is_back_in_time_keeps_the_vips() {
 }
 
 #[test]
-fn a_silent_worker_is_killed_once_and_started_again_when_it_is_gone() {
+fn hung_worker_is_killed_and_restarted() {
     let mut worker = running();
     worker.step(WorkerEvent::Heard, at(500));
-    assert_eq!(wait(&mut worker), (8500, vec![WorkerOrder::Kill("it hangs")]));
+    assert_eq!(wait(&mut worker), (8500, vec![WorkerOrder::Kill("heartbeat timeout")]));
     assert_eq!(worker.step(WorkerEvent::Broke, at(8501)), []);
     worker.step(WorkerEvent::Exited, at(8510));
     assert_eq!(wait(&mut worker), (8610, vec![WorkerOrder::Start]));
 }
 
 #[test]
-fn each_worker_that_was_killed_for_its_silence_leaves_the_next_one_more_time() {
+fn heartbeat_timeout_doubles_after_each_hang() {
     let mut worker = running();
     let mut now = at(0);
     let mut patience = Vec::new();
     for _ in 0..6 {
         let due = worker.deadline().unwrap();
         patience.push((due - now).as_secs());
-        assert_eq!(worker.step(WorkerEvent::Tick, due), [WorkerOrder::Kill("it hangs")]);
+        assert_eq!(worker.step(WorkerEvent::Tick, due), [WorkerOrder::Kill("heartbeat timeout")]);
         worker.step(WorkerEvent::Exited, due);
         now = worker.deadline().unwrap();
         assert_eq!(worker.step(WorkerEvent::Tick, now), [WorkerOrder::Start]);
@@ -114,7 +115,7 @@ fn each_worker_that_was_killed_for_its_silence_leaves_the_next_one_more_time() {
 }
 
 #[test]
-fn a_worker_that_cannot_be_started_is_tended_no_longer_than_hang_and_grace_and_one_that_speaks_is() {
+fn liveness_ends_after_timeout_plus_grace() {
     let limit = u64::try_from((WORKER_HUNG + WORKER_GRACE).as_millis()).unwrap();
     let mut worker = running();
     assert!(worker.has_served());
@@ -122,18 +123,18 @@ fn a_worker_that_cannot_be_started_is_tended_no_longer_than_hang_and_grace_and_o
     assert!(worker.is_tended(at(limit - 1)) && !worker.is_tended(at(limit)));
     worker.step(WorkerEvent::Tick, at(limit));
     worker.step(WorkerEvent::Started, at(limit));
-    assert!(!worker.is_tended(at(limit)), "it has not spoken");
+    assert!(!worker.is_tended(at(limit)), "no message yet");
     worker.step(WorkerEvent::Heard, at(limit));
     assert!(worker.is_tended(at(limit)));
     worker.step(WorkerEvent::Stop, at(limit));
-    assert!(worker.is_tended(at(10 * limit)), "the service manager has a limit of its own for stopping");
+    assert!(worker.is_tended(at(10 * limit)), "the service manager has its own stop timeout");
 }
 
 #[test]
-fn stopping_asks_then_kills_then_is_gone() {
+fn stop_escalates_to_kill() {
     let mut worker = running();
     assert_eq!(worker.step(WorkerEvent::Stop, at(0)), [WorkerOrder::AskToStop]);
-    assert_eq!(wait(&mut worker), (3000, vec![WorkerOrder::Kill("it did not stop in time")]));
+    assert_eq!(wait(&mut worker), (3000, vec![WorkerOrder::Kill("shutdown timeout")]));
     assert!(!worker.is_gone());
     worker.step(WorkerEvent::Exited, at(3001));
     assert!(worker.is_gone());
@@ -141,7 +142,7 @@ fn stopping_asks_then_kills_then_is_gone() {
 }
 
 #[test]
-fn a_worker_that_stops_when_asked_is_not_killed() {
+fn cooperative_worker_is_not_killed() {
     let mut worker = running();
     worker.step(WorkerEvent::Stop, at(0));
     worker.step(WorkerEvent::Exited, at(200));
@@ -149,7 +150,7 @@ fn a_worker_that_stops_when_asked_is_not_killed() {
 }
 
 #[test]
-fn stopping_between_two_workers_starts_none() {
+fn stop_during_backoff_starts_no_worker() {
     let mut worker = running();
     worker.step(WorkerEvent::Exited, at(1000));
     assert_eq!(worker.step(WorkerEvent::Stop, at(1001)), []);

@@ -1,4 +1,4 @@
-//! The interface between a fallback and its driver: what it is told, and what it wants done.
+//! Inputs and effects of the fallback state machine.
 
 use crate::{
     clock::BootInstant,
@@ -6,90 +6,83 @@ use crate::{
     vip::message::Standing,
 };
 
-/// What the state machine is told at each step of what surrounds it.
+/// State of the lease side, passed with every event.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Circumstances {
-    /// How fit this node is, if it may hold the group by fallback at all.
+    /// This node's fitness, or `None` if it may not hold the group in fallback mode.
     pub may: Option<Fitness>,
-    /// What this node's holder side does.
     pub lease: LeaseSide,
-    /// Since when no majority of the voters answers its asks.
+    /// Time since which no majority has responded to lease requests.
     pub unanswered_since: Option<BootInstant>,
-    /// A majority has answered it, ever.
+    /// True if a majority has responded at least once.
     pub was_answered: bool,
 }
 
-/// What this node's holder side does.
+/// State of this node's `Holder`, as far as fallback is concerned.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum LeaseSide {
-    /// It removes the VIP, or has retired: nothing may be put on.
+    /// Removing the VIP, or retired: nothing may be added.
     Busy,
-    /// It does not hold the group.
+    /// Does not hold the lease.
     Free,
-    /// It holds it.
+    /// Holds the lease.
     Holds,
 }
 
-/// What happened.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FallbackEvent {
-    /// Another candidate has said something.
+    /// An advert from another candidate.
     Advert {
-        /// Which.
         from: NodeId,
-        /// What.
         standing: Standing,
-        /// How fit it is.
         fitness: Fitness,
     },
-    /// Another machine was heard on the VIP's interface.
+    /// A frame from another host on the VIP's interface.
     Seen(ArpSeen),
-    /// [`FallbackEffect::Probe`] could not be done.
+    /// [`FallbackEffect::Probe`] could not be sent.
     CannotLook,
-    /// The kernel would not take the VIP.
+    /// The kernel rejected the VIP.
     InstallFailed,
-    /// [`FallbackEffect::Remove`] is done.
+    /// [`FallbackEffect::Remove`] completed.
     Removed,
-    /// The circumstances may have changed, or a deadline has come.
+    /// A deadline passed, or the context may have changed.
     Look,
 }
 
-/// What another machine has said of a VIP by ARP, or for IPv6 by neighbour discovery.
+/// Meaning of another host's ARP or neighbour discovery frame for a VIP.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum ArpSeen {
-    /// "I have the VIP."
+    /// The sender owns the VIP.
     Claim,
-    /// "Has anybody the VIP?", without an address of its own.
+    /// The sender probes for the VIP, without a source address.
     Probe,
 }
 
-/// What is to be done, in this order.
+/// An action for the driver. Effects are applied in order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FallbackEffect {
-    /// Tell another candidate.
+    /// Send an advert to another candidate.
     Send {
-        /// Which.
         to: NodeId,
-        /// What.
         standing: Standing,
     },
-    /// Ask the neighbours who has the VIPs: all of them, or one, each time another.
+    /// Probe for other owners of the VIPs.
     Probe {
-        /// All of them.
+        /// Probe every address, rather than the next one in rotation.
         all: bool,
     },
-    /// Say again who has the VIP: another director has answered for it, and lets go now. Who has heard that one would go on sending to it.
+    /// Re-announce the VIP. Another director answered for it and is now releasing it, but clients
+    /// may have cached that director's MAC.
     Announce,
-    /// Put the VIP on the interface, or leave it there, until then. It ends by itself there, as a lease does.
+    /// Add or keep the VIP until `until`. It expires in the kernel, like a leased address.
     Take {
-        /// By this node's clock.
         until: BootInstant,
-        /// It was not there.
+        /// True if the VIP was not held before.
         fresh: bool,
     },
-    /// Take it off, and say so with [`FallbackEvent::Removed`].
+    /// Remove the VIP and confirm with [`FallbackEvent::Removed`].
     Remove {
-        /// In one line, for the log.
+        /// One-line reason for the log.
         why: &'static str,
     },
 }

@@ -1,4 +1,4 @@
-//! Tests of `fallback`, one director at a time; `cluster-tests/src/sim/fallback.rs` runs several against each other.
+//! Fallback tests with a single director. The fallback simulation runs several together.
 
 use super::*;
 use std::time::Duration;
@@ -11,7 +11,7 @@ fn at(millis: u64) -> BootInstant {
     BootInstant::from_boot(Duration::from_secs(100) + Duration::from_millis(millis))
 }
 
-/// The second of three candidates in the profile `lan`, without an answer since 0 ms.
+/// The second of three candidates with `lan` timing, without a response since 0 ms.
 struct Director {
     fallback: Fallback,
     circumstances: Circumstances,
@@ -38,7 +38,7 @@ impl Director {
         self.step(FallbackEvent::Advert { from, standing, fitness: Fitness::WELL }, millis)
     }
 
-    /// Lets its deadlines come until then; when something was done, and what.
+    /// Runs all deadlines up to `until` and returns the effects with their times.
     fn run(&mut self, until: u64) -> Vec<(u64, FallbackEffect)> {
         let mut done = Vec::new();
         while let Some(due) = self.fallback.deadline().filter(|due| *due <= at(until)) {
@@ -62,7 +62,7 @@ fn to_both(standing: Standing) -> [FallbackEffect; 2] {
 }
 
 #[test]
-fn after_two_ttl_without_a_majority_it_looks_three_times_and_takes_the_vip() {
+fn quorum_loss_probes_three_times_then_claims() {
     let mut director = Director::unanswered();
     assert_eq!(director.look(0), []);
     let done = director.run(800);
@@ -71,13 +71,13 @@ fn after_two_ttl_without_a_majority_it_looks_three_times_and_takes_the_vip() {
     let take = FallbackEffect::Take { until: at(788 + 300), fresh: true };
     let effects: Vec<FallbackEffect> = done.iter().map(|(_, effect)| *effect).collect();
     assert_eq!(effects, [probe, probe, probe, looks[0], looks[1], take, takes[0], takes[1]]);
-    // Half an advert later than the first candidate, then 50 ms after each probe.
+    // Half an advert interval after the first candidate, then 50 ms after each probe.
     let times: Vec<u64> = done.iter().map(|(millis, _)| *millis).collect();
     assert_eq!([times[0], times[1], times[2], times[5]], [638, 688, 738, 788]);
 }
 
 #[test]
-fn it_is_not_active_while_a_majority_answers_while_it_may_not_hold_or_while_its_lease_runs() {
+fn inactive_with_quorum_lease_or_when_ineligible() {
     for change in [
         |circumstances: &mut Circumstances| circumstances.unanswered_since = None,
         |circumstances: &mut Circumstances| circumstances.may = None,
@@ -94,7 +94,7 @@ fn it_is_not_active_while_a_majority_answers_while_it_may_not_hold_or_while_its_
 }
 
 #[test]
-fn a_director_that_no_majority_ever_answered_waits_ten_ttl() {
+fn waits_ten_ttl_if_quorum_never_responded() {
     let mut director = Director::unanswered();
     director.circumstances.was_answered = false;
     director.look(0);
@@ -102,7 +102,7 @@ fn a_director_that_no_majority_ever_answered_waits_ten_ttl() {
 }
 
 #[test]
-fn who_is_answered_stays_out_and_looks_again() {
+fn answered_probe_backs_off_and_retries() {
     let mut director = Director::unanswered();
     director.look(0);
     director.run(640);
@@ -113,7 +113,7 @@ fn who_is_answered_stays_out_and_looks_again() {
 }
 
 #[test]
-fn who_cannot_look_takes_nothing() {
+fn failed_probe_claims_nothing() {
     let mut director = Director::unanswered();
     director.look(0);
     director.run(740);
@@ -124,19 +124,19 @@ fn who_cannot_look_takes_nothing() {
 }
 
 #[test]
-fn of_those_that_look_at_the_same_time_the_first_candidate_goes_on_and_others_stand_back() {
+fn simultaneous_probes_back_off_by_rank() {
     let mut second = Director::unanswered();
     second.look(0);
     second.run(640);
     second.step(FallbackEvent::Seen(ArpSeen::Probe), 650);
-    assert_eq!(second.fallback.deadline(), Some(at(850)), "as long as one director needs to find out");
+    assert_eq!(second.fallback.deadline(), Some(at(850)), "backs off for one director's probe time");
     let mut first = Director::unanswered();
     first.fallback.candidates_are(vec![ME, BETTER, WORSE]);
     first.look(0);
     first.run(610);
     first.step(FallbackEvent::Seen(ArpSeen::Probe), 620);
     assert_eq!(first.fallback.deadline(), Some(at(650)));
-    // Who is not well lets all go first, that is all three and the one before it.
+    // A degraded director waits for all three candidates, plus the one ranked before it.
     let mut unwell = Director::unanswered();
     unwell.circumstances.may = Some(Fitness(500));
     unwell.look(0);
@@ -146,7 +146,7 @@ fn of_those_that_look_at_the_same_time_the_first_candidate_goes_on_and_others_st
 }
 
 #[test]
-fn a_holder_renews_itself_and_looks_again_each_quarter_of_a_ttl() {
+fn holder_renews_and_probes_every_quarter_ttl() {
     let mut director = Director::holding();
     let done = director.run(865);
     assert!(matches!(done[0], (863, FallbackEffect::Take { fresh: false, .. })), "{done:?}");
@@ -157,20 +157,20 @@ fn a_holder_renews_itself_and_looks_again_each_quarter_of_a_ttl() {
 }
 
 #[test]
-fn a_holder_that_wakes_late_removes_before_anything_else() {
+fn late_wakeup_removes_vip_first() {
     let mut director = Director::holding();
-    assert_eq!(director.look(1080), [FallbackEffect::Remove { why: "fallback was not renewed in time" }]);
+    assert_eq!(director.look(1080), [FallbackEffect::Remove { why: "fallback hold expired" }]);
     assert!(!director.fallback.is_at_rest());
     director.step(FallbackEvent::Removed, 1081);
     assert!(director.fallback.is_at_rest());
 }
 
 #[test]
-fn a_holder_yields_to_a_lease_to_arp_and_to_a_better_holder_and_not_to_a_worse_one() {
+fn holder_yields_to_lease_arp_and_better_holder() {
     let removes = |why| vec![FallbackEffect::Remove { why }];
-    assert_eq!(Director::holding().says(WORSE, Standing::Leases, 800), removes("another director holds its lease"));
-    assert_eq!(Director::holding().step(FallbackEvent::Seen(ArpSeen::Claim), 800), removes("another machine has the vip"));
-    let better = removes("a better director holds it by fallback");
+    assert_eq!(Director::holding().says(WORSE, Standing::Leases, 800), removes("another director holds the lease"));
+    assert_eq!(Director::holding().step(FallbackEvent::Seen(ArpSeen::Claim), 800), removes("another host answers for the VIP"));
+    let better = removes("a higher-ranked director holds the VIP in fallback mode");
     assert_eq!(Director::holding().says(BETTER, Standing::FallsBack, 800), better);
     let answer = FallbackEffect::Send { to: WORSE, standing: Standing::FallsBack };
     assert_eq!(Director::holding().says(WORSE, Standing::FallsBack, 800), [answer, FallbackEffect::Announce]);
@@ -178,12 +178,12 @@ fn a_holder_yields_to_a_lease_to_arp_and_to_a_better_holder_and_not_to_a_worse_o
     let mut unwell = Director::holding();
     unwell.circumstances.may = Some(Fitness(500));
     assert_eq!(unwell.says(WORSE, Standing::FallsBack, 800), better);
-    // Nobody listens to who is no candidate.
+    // Adverts from non-candidates are ignored.
     assert_eq!(Director::holding().says(NodeId(9), Standing::Leases, 800), []);
 }
 
 #[test]
-fn whoever_holds_it_by_fallback_keeps_it_from_those_that_hear_it() {
+fn standby_does_not_preempt_holder() {
     let mut director = Director::unanswered();
     director.look(0);
     director.run(600);
@@ -192,16 +192,16 @@ fn whoever_holds_it_by_fallback_keeps_it_from_those_that_hear_it() {
         assert_eq!(director.run(millis + 75), []);
     }
     director.says(WORSE, Standing::LetsGo, 2000);
-    assert_eq!(director.run(2038).len(), 1, "it looks at once, but for its turn");
+    assert_eq!(director.run(2038).len(), 1, "probes after only its skew");
 }
 
 #[test]
-fn what_is_held_by_fallback_is_held_by_the_lease_that_is_won_without_a_removal() {
+fn winning_the_lease_keeps_the_vip() {
     let mut director = Director::holding();
     director.circumstances = Circumstances { lease: LeaseSide::Holds, unanswered_since: None, ..director.circumstances };
     assert_eq!(director.look(800), to_both(Standing::Leases));
     assert_eq!((director.fallback.until(), director.fallback.deadline()), (None, None));
-    // From then on it says so to whoever holds by fallback.
+    // The lease holder now answers fallback adverts.
     assert_eq!(
         director.says(BETTER, Standing::FallsBack, 900),
         [FallbackEffect::Send { to: BETTER, standing: Standing::Leases }, FallbackEffect::Announce]
@@ -210,26 +210,26 @@ fn what_is_held_by_fallback_is_held_by_the_lease_that_is_won_without_a_removal()
 }
 
 #[test]
-fn a_holder_that_may_not_hold_any_more_lets_go_and_says_so() {
+fn ineligible_holder_releases_and_advertises_it() {
     let mut director = Director::holding();
     director.circumstances.may = None;
-    assert_eq!(director.look(800), [FallbackEffect::Remove { why: "this node may not hold it any more" }]);
+    assert_eq!(director.look(800), [FallbackEffect::Remove { why: "this node is no longer eligible" }]);
     assert_eq!(director.step(FallbackEvent::Removed, 801), to_both(Standing::LetsGo));
 }
 
 #[test]
-fn a_holder_that_a_majority_answers_and_grants_nothing_lets_go_after_four_ttl() {
+fn holder_releases_if_quorum_grants_no_lease() {
     let mut director = Director::holding();
     director.circumstances.unanswered_since = None;
     director.look(800);
     assert!(director.run(1999).iter().all(|(_, effect)| !matches!(effect, FallbackEffect::Remove { .. })));
     let done = director.run(2100);
-    let why = "a majority of the voters answers, and grants no lease";
+    let why = "quorum is back, but the lease was not granted";
     assert!(matches!(done.last(), Some((_, FallbackEffect::Remove { why: said })) if *said == why), "{done:?}");
 }
 
 #[test]
-fn the_lease_is_left_to_the_fallback_holder_as_long_as_it_is_heard() {
+fn standby_defers_lease_to_fallback_holder() {
     let mut director = Director::unanswered();
     director.look(0);
     director.run(600);
@@ -242,7 +242,7 @@ fn the_lease_is_left_to_the_fallback_holder_as_long_as_it_is_heard() {
     for millis in (1100..6000).step_by(75) {
         director.says(WORSE, Standing::FallsBack, millis);
     }
-    assert_eq!(director.fallback.asks_dry_until(), at(4000), "and no longer than ten ttl");
-    // A holder itself asks in earnest.
+    assert_eq!(director.fallback.asks_dry_until(), at(4000), "capped at ten ttl");
+    // The holder itself sends real requests.
     assert_eq!(Director::holding().fallback.asks_dry_until(), BootInstant::default());
 }

@@ -1,40 +1,43 @@
-//! The times of a fallback, all from the lease's.
+//! Fallback timing, derived from the lease timing.
 
 use crate::vip::holder_state::LeaseTiming;
 use std::time::Duration;
 
-/// Probes before the VIP is taken (`PROBE_NUM` of RFC 5227 §1.1).
+/// Probes before the VIP is claimed (`PROBE_NUM`, RFC 5227 §1.1).
 pub(super) const PROBES: u32 = 3;
 
-/// See docs/lease.md, "When the majority is lost".
+/// See "Fallback mode" in docs/internals/lease.md.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Times {
-    /// How long a fallback holder has the VIP without renewing.
+    /// Duration of a fallback hold without renewal.
     pub ttl: Duration,
-    /// The reserve for the removal.
+    /// Time reserved for removing the VIP.
     pub removal: Duration,
-    /// Between two adverts, and two renewals.
+    /// Interval between adverts, and between renewals.
     pub advert: Duration,
-    /// A fallback holder that is silent for so long is gone: three adverts.
+    /// A holder is considered down after three missed adverts.
     pub master_down: Duration,
-    /// So much later for each director that goes first.
+    /// Extra delay per director that goes first.
     pub skew: Duration,
-    /// No majority has answered for so long: fallback begins. No lease of another node that this one's voters knew of runs any more.
+    /// Fallback begins after this long without a majority. By then any lease that this node's
+    /// voters knew of has expired.
     pub silence: Duration,
-    /// The same where none has answered since the start: the network may not be ready yet.
+    /// Longer wait if no majority has responded since startup: the network may not be ready yet.
     pub silence_at_first: Duration,
-    /// Between two probes, and after the last. RFC 5227 waits one to two seconds, for hosts that sleep and for links that have just come up; here it is
-    /// directors that answer, within a millisecond or two, and a link is trusted only when it has been up for a second.
+    /// Wait after each probe. RFC 5227 waits 1 to 2 s, for sleeping hosts and links that just came
+    /// up. Here directors respond within a millisecond or two, and a link is used only after it has
+    /// been up for a second.
     pub probe: Duration,
-    /// What one director needs to find out whether it can take the VIP.
+    /// Time one director needs to finish probing.
     pub stand_back: Duration,
-    /// So long a director that heard no fallback holder waits before it asks for the lease.
+    /// Delay of a lease request after quorum returns or after the last fallback advert.
     pub deference: Duration,
-    /// It waits no longer than this for one that it hears.
+    /// Upper limit of that delay.
     pub longest_deference: Duration,
-    /// A fallback holder that a majority answers gets the lease within that time, or lets go.
+    /// Once quorum is back, a fallback holder must win the lease within this time or release the
+    /// VIP.
     pub until_a_lease: Duration,
-    /// After the kernel has refused the VIP.
+    /// Backoff after the kernel rejects the VIP.
     pub back_off: Duration,
 }
 

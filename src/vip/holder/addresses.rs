@@ -1,4 +1,4 @@
-//! The addresses of a holder's group: those that it asks for, and those under its lease.
+//! Tracks the addresses that a holder requests and those that its lease covers.
 
 use super::{Holder, HolderEffect, HolderPhase};
 use crate::{clock::BootInstant, vip::message::Round};
@@ -8,22 +8,21 @@ use std::{
     sync::Arc,
 };
 
-/// See the file's first line.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Addresses {
-    /// Asked for, and the first round that asks for each since then. What an earlier round was granted for it does not count: the voters may have heard
-    /// meanwhile that this node does not have it.
+    /// Requested addresses, each with the first round of its current run of requests. Earlier
+    /// grants do not count: a request without the address has freed it since.
     wanted: BTreeMap<IpAddr, Round>,
-    /// The same, as asks carry it.
+    /// The same addresses, in the form that requests carry.
     asked: Arc<BTreeSet<IpAddr>>,
-    /// Those under the lease. Each is in every round that counts: a round is won only with all of them.
+    /// Addresses covered by the lease. A round is won only if it grants all of them.
     leased: BTreeSet<IpAddr>,
     /// See [`Holder::needs_no_address`].
     are_unneeded: bool,
 }
 
 impl Addresses {
-    /// What is to be asked for from round `next` on. Returns whether that is another set than before.
+    /// Sets the addresses to request from round `next` on. Returns true if the set changed.
     fn are(&mut self, wanted: &BTreeSet<IpAddr>, next: Round) -> bool {
         let before = self.wanted.len();
         self.wanted.retain(|address, _| wanted.contains(address));
@@ -41,64 +40,62 @@ impl Addresses {
         changed
     }
 
-    /// Whether a lease of these is of use.
+    /// Returns true if a lease of just these addresses is worth holding.
     pub fn suffice(&self, addresses: &BTreeSet<IpAddr>) -> bool {
         self.are_unneeded || !addresses.is_empty()
     }
 
-    /// Whether there is nothing to ask for.
+    /// Returns true if all of the group's addresses have moved to other groups.
     pub fn are_elsewhere(&self) -> bool {
         self.wanted.is_empty() && !self.are_unneeded
     }
 
-    /// To be asked for.
     pub fn wanted(&self) -> Arc<BTreeSet<IpAddr>> {
         Arc::clone(&self.asked)
     }
 
-    /// The same.
     pub fn asked(&self) -> &Arc<BTreeSet<IpAddr>> {
         &self.asked
     }
 
-    /// Those under the lease.
     pub fn leased(&self) -> &BTreeSet<IpAddr> {
         &self.leased
     }
 
-    /// Those of `won` for which `round` counts.
+    /// Filters `won` to the addresses for which `round` counts.
     pub fn counting(&self, won: impl Iterator<Item = IpAddr>, round: Round) -> BTreeSet<IpAddr> {
         won.filter(|address| self.wanted.get(address).is_some_and(|first| *first <= round)).collect()
     }
 
-    /// Nothing that is wanted is lacking.
     pub fn are_all_leased(&self) -> bool {
         self.leased.len() == self.wanted.len()
     }
 
-    /// These are under the lease now.
     pub fn lease(&mut self, addresses: BTreeSet<IpAddr>) {
         self.leased = addresses;
     }
 }
 
 impl Holder {
-    /// The addresses under the lease, in [`HolderState::Holding`](super::HolderState::Holding): those that may be on the interface.
+    /// Addresses that may be on the interface while in
+    /// [`HolderState::Holding`](super::HolderState::Holding).
     pub fn leased(&self) -> &BTreeSet<IpAddr> {
         self.addresses.leased()
     }
 
-    /// By the rules the group has no addresses: the lease is of its name alone. To be said before anything else.
+    /// Marks the group as configured without addresses, so only its name is leased. Call before the
+    /// first event.
     pub fn needs_no_address(&mut self) {
         self.addresses.are_unneeded = true;
     }
 
-    /// Whether a majority of the voters has refused the last round because each has promised the group, or addresses of it, to another node.
+    /// Returns true if a majority refused the last round because the group or its addresses are
+    /// promised to another node.
     pub fn is_elsewhere(&self) -> bool {
         self.elsewhere && matches!(self.phase, HolderPhase::Waiting { .. } | HolderPhase::Asking)
     }
 
-    /// The voters are told at once.
+    /// A change is sent to the voters immediately.
     pub(super) fn addresses_are(&mut self, wanted: &BTreeSet<IpAddr>, now: BootInstant, effects: &mut Vec<HolderEffect>) {
         let changed = self.addresses.are(wanted, self.rounds.next());
         if changed && matches!(self.phase, HolderPhase::Holding { .. }) {
@@ -106,7 +103,8 @@ impl Holder {
         }
     }
 
-    /// Another group of this node has addresses of this one: it is this node's turn.
+    /// If another group on this node holds addresses of this one, the holder skips the wait for its
+    /// rank.
     pub(super) fn inherits(&mut self, inherits: bool, now: BootInstant) {
         let begins = inherits && !self.inherits;
         self.inherits = inherits;
@@ -117,7 +115,7 @@ impl Holder {
         }
     }
 
-    /// Another candidate has let go of what may be an address of this group: the next ask is due soon.
+    /// Renews early if addresses are missing: another candidate may just have released them.
     pub(super) fn ask_for_what_is_missing(&mut self) {
         self.asks_soon = self.addresses.leased.len() < self.addresses.wanted.len();
     }

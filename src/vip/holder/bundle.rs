@@ -1,4 +1,5 @@
-//! A holder whose lease is renewed with all others of its node, or that rests because this node's voter has renewed another one's.
+//! A holder's part in batched renewals, and its pause while the local voter has promised the group
+//! to another node.
 
 use super::{Holder, HolderEffect, HolderPhase};
 use crate::{
@@ -9,13 +10,14 @@ use crate::{
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc, time::Duration};
 
 impl Holder {
-    /// What its lease is in the bundle: its life, and the addresses that it asks for. `None`: it holds nothing.
+    /// This lease's entry in the batch: incarnation and requested addresses. `None` unless holding.
     pub fn in_bundle(&self) -> Option<(Life, &Arc<BTreeSet<IpAddr>>)> {
         matches!(self.phase, HolderPhase::Holding { .. }).then(|| (self.life, self.addresses.asked()))
     }
 
-    /// Whether it need not ask by itself: it has all that it asks for, counts with the membership that the worker has told, and its last ask or the one before was
-    /// granted. Where two were lost, refusals may have something to teach.
+    /// Returns true if this lease can be renewed in a batch. It must cover all wanted addresses,
+    /// use the worker's membership, and have won one of its last two rounds. After two lost rounds
+    /// the holder needs the hints in individual refusals.
     pub fn renews_with_others(&self, told: MembershipId, now: BootInstant) -> bool {
         let HolderPhase::Holding { until, .. } = self.phase else { return false };
         let last_would_end = self.rounds.asked_at() + self.toggles.held(self.timing.ttl);
@@ -28,12 +30,11 @@ impl Holder {
             && last_would_end <= until + self.timing.renewal_interval() * 3 / 2
     }
 
-    /// The number of its last round.
     pub fn last_round(&self) -> Round {
         self.rounds.last()
     }
 
-    /// The bundle was asked for with this round. `now` was read before.
+    /// Records that a batch request was sent in `round`. `now` must be read before sending.
     pub fn asked_with_others(&mut self, round: Round, now: BootInstant, effects: &mut Vec<HolderEffect>) {
         self.rounds.asked_with_others(round, now);
         self.silence.asked(now);
@@ -41,7 +42,7 @@ impl Holder {
         self.ask_chosen(now, effects);
     }
 
-    /// A majority of the voters has renewed the bundle, as it was asked for at `t0`.
+    /// Extends the lease after a majority renewed the batch sent at `t0`.
     pub fn renewed_with_others(&mut self, (t0, ttl): (BootInstant, Duration), now: BootInstant, effects: &mut Vec<HolderEffect>) {
         self.remove_in_time(now, effects);
         let renewed = t0 + self.toggles.held(ttl);
@@ -54,17 +55,20 @@ impl Holder {
         }
     }
 
-    /// Whether it may rest while this node's own voter has a promise to `by`: the others have told so, too, and nobody has handed over.
+    /// Returns true if requests may pause while the local voter has a promise to `by`: a majority
+    /// refused for the same reason, and no handover is under way.
     pub fn may_rest(&self, by: NodeId, now: BootInstant) -> bool {
         let waits = matches!(self.phase, HolderPhase::Waiting { .. });
         waits && self.is_elsewhere() && !self.inherits && !self.rank.has_handed_over(by, now)
     }
 
-    /// This node's voter has promised the group to another node until then: there is no use in asking before. Or it is free sooner than was thought.
+    /// Reschedules the next request for the end of the local voter's promise to another node, which
+    /// may also have moved earlier.
     pub(super) fn promised_until(&mut self, until: BootInstant, now: BootInstant) {
         let HolderPhase::Waiting { retry_at } = self.phase else { return };
         let turn = self.turn(self.rank.turn(until, self.timing));
-        // Of another candidate that no majority answers, this voter has promises now and then.
+        // Only a majority's refusal proves quorum. This voter alone also promises to candidates
+        // that cannot reach a majority.
         if self.is_elsewhere() {
             self.silence.rests();
         }

@@ -1,4 +1,4 @@
-//! Which director is the fitter one: a holder that is not well seeks a candidate that is fitter, and hands over to it.
+//! Fitness-based handover: a degraded holder looks for a fitter candidate and hands over to it.
 
 use super::{Holder, HolderEffect, HolderPhase, LeaseMessage, Successor};
 use crate::{
@@ -11,21 +11,24 @@ use crate::{
 };
 use std::{collections::BTreeMap, time::Duration};
 
-/// A candidate offers to take a group only if a majority of the voters has answered it within so many ttl: one that they do not hear could not take it.
+/// A candidate offers to take over only if a majority responded to it within this many ttls.
+/// Otherwise it could not win the lease.
 const ANSWERED_WITHIN_TTLS: u32 = 2;
-/// An administrator who empties a director moves its groups first, also to a less fit one, and then has it marked as empty. Until that is known, the less fit
-/// one must not hand them back.
+/// Failback is suppressed for this long after a switchover to a less fit director. Draining a
+/// director moves its groups first and records the maintenance afterwards; they must not come back
+/// in between.
 const YIELDS_FOR: Duration = Duration::from_secs(60);
 
-/// When each voter last answered an ask of this life, whatever it said. The answers count beyond the end of their round: of four voters, two that refuse have
-/// it lost before a majority has answered.
+/// Time of each voter's last response to this incarnation, grant or refusal. Responses count even
+/// after their round is lost: with four voters, two refusals end a round before a majority has
+/// responded.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Answers {
     last: BTreeMap<NodeId, BootInstant>,
 }
 
 impl Answers {
-    /// Forgets those that vote no more.
+    /// Drops nodes that no longer vote.
     pub fn membership_is(&mut self, membership: &LeaseMembership) {
         self.last.retain(|voter, _| membership.has_voter(*voter));
     }
@@ -34,14 +37,14 @@ impl Answers {
         self.last.insert(by, now);
     }
 
-    /// Whether a majority of the voters has answered since then.
+    /// Returns true if a majority of the voters has responded since `since`.
     pub fn are_of_a_majority(&self, membership: &LeaseMembership, since: BootInstant) -> bool {
         majority_of_each(&membership.voters, |voter| self.last.get(voter).is_some_and(|at| *at >= since))
     }
 }
 
 impl Holder {
-    /// Any voter has answered.
+    /// Records a response from any voter.
     pub(super) fn answered(&mut self, by: NodeId, (round, life): (Round, Life), now: BootInstant) {
         let votes = self.membership.at(now).is_some_and(|membership| membership.has_voter(by));
         if votes && life == self.life {
@@ -52,13 +55,14 @@ impl Holder {
 
     pub(super) fn fitness_is(&mut self, fitness: Fitness, effects: &mut Vec<HolderEffect>) {
         self.fitness = fitness;
-        // What makes a node the last resort may be the same everywhere, a moment later there than here: then it looks for others with its next renewal.
+        // The cause of `LAST_RESORT` may hit the other directors a moment later, so that case waits
+        // for the next renewal.
         if matches!(self.phase, HolderPhase::Holding { .. }) && fitness > Fitness::LAST_RESORT {
             self.seek(effects);
         }
     }
 
-    /// Asks the other candidates who is fitter. Nobody answers where all are as bad; then it goes on holding.
+    /// Asks the other candidates for a fitter one. If none offers, this node keeps holding.
     pub(super) fn seek(&self, effects: &mut Vec<HolderEffect>) {
         if self.fitness < Fitness::WELL && self.fitness > Fitness::NONE {
             let message = LeaseMessage::Seek { group: self.group.clone(), fitness: self.fitness };
@@ -70,7 +74,7 @@ impl Holder {
         let since = now.saturating_sub(self.timing.ttl * ANSWERED_WITHIN_TTLS);
         let answered = self.membership.at(now).is_some_and(|membership| self.answers.are_of_a_majority(membership, since));
         let wants = matches!(self.phase, HolderPhase::Waiting { .. } | HolderPhase::Asking);
-        // A holder seeks as if it were not fit at all only where an administrator has chosen this node.
+        // `Seek` with `Fitness::NONE` means a switchover to this node.
         let yields = self.yields.is_some_and(|(until, chosen)| now < until && fitness >= chosen && fitness > Fitness::NONE);
         if !wants || yields || self.fitness <= fitness || !self.rank.may_ask(now) {
             return;
@@ -79,7 +83,8 @@ impl Holder {
             let message = LeaseMessage::Offer { group: self.group.clone(), fitness: self.fitness };
             effects.push(HolderEffect::Send { to: by, message });
         } else if matches!(self.phase, HolderPhase::Waiting { .. }) {
-            // It has rested. By the time that the holder seeks again, the voters have answered.
+            // Requests were paused. Send one, so that the voters have responded before the next
+            // `Seek`.
             self.ask(now, effects);
         }
     }
@@ -92,14 +97,14 @@ impl Holder {
             if fitness < self.fitness {
                 self.yields = Some((now + YIELDS_FOR, fitness));
             }
-            self.remove("it is moved to another director on purpose", Successor::First(by), effects);
+            self.remove("switchover to another director", Successor::First(by), effects);
         } else if fitness > self.fitness {
-            self.remove("another director is fitter", Successor::First(by), effects);
+            self.remove("another director is healthier", Successor::First(by), effects);
         }
     }
 
-    /// When to ask, if it is this node's turn at `at`. Who is not well lets those go first that are, unless the former holder has named it, or it is its own
-    /// heir.
+    /// Adjusts the request time `at`. A degraded node lets healthy ones go first, unless it is the
+    /// named successor or the addresses are transferring between its own groups.
     pub(super) fn turn(&self, at: BootInstant) -> BootInstant {
         if self.fitness < Fitness::WELL && !self.inherits && !self.rank.is_named(at) {
             at + self.timing.renewal_interval()

@@ -1,4 +1,4 @@
-//! What the holder makes of messages: answers to its asks, and hand-overs of other candidates.
+//! The holder's handling of voter responses and of messages from other candidates.
 
 use super::{Holder, HolderEffect, HolderPhase, LeaseMessage, Life, RefusalReason, Round, Successor};
 use crate::{
@@ -11,7 +11,7 @@ use crate::{
 };
 use std::{collections::BTreeSet, net::IpAddr};
 
-/// A membership adopted from a refusal is forgotten after so many ttl, in case it never gets committed.
+/// A membership adopted from refusals expires after this many ttls, in case it is never committed.
 const ADOPTED_FOR_TTLS: u32 = 4;
 
 impl Holder {
@@ -34,14 +34,14 @@ impl Holder {
             LeaseMessage::HandOver { first, .. } if self.rank.is_other(from) => self.handed_over(from, first, now, effects),
             LeaseMessage::Seek { fitness, .. } if self.rank.is_other(from) => self.sought(from, fitness, now, effects),
             LeaseMessage::Offer { fitness, .. } if self.rank.is_other(from) => self.offered(from, fitness, now, effects),
-            // The answer is of a dead round, or of a member that was not asked. Such an answer must not change the membership or the round: a member
-            // that does not vote could forge it.
+            // The round is closed, or the sender was not asked. Such a response must not change the
+            // membership or the round, because a non-voter could forge it.
             LeaseMessage::Grant { .. } | LeaseMessage::Refuse { .. } => {}
-            // It comes from no candidate.
+            // The sender is not a candidate.
             LeaseMessage::HandOver { .. } | LeaseMessage::Seek { .. } | LeaseMessage::Offer { .. } => {}
-            // It is for the fallback.
+            // Handled by `Fallback`.
             LeaseMessage::Advert { .. } => {}
-            // These are for the voter, or for all leases of the node.
+            // Handled by the voter or by batched renewal.
             LeaseMessage::Ask { .. } | LeaseMessage::Release { .. } | LeaseMessage::Renew { .. } => {}
             LeaseMessage::Renewed { .. } | LeaseMessage::NotRenewed { .. } => {}
         }
@@ -73,7 +73,7 @@ impl Holder {
         }
         let addresses = self.addresses.counting(tally.won_addresses(self.toggles.both_majorities), round);
         if !self.addresses.suffice(&addresses) {
-            // Nobody needs a lease of nothing.
+            // A lease without any address is useless.
             return;
         }
         if tally.dry {
@@ -87,7 +87,7 @@ impl Holder {
         }
     }
 
-    /// What a holder has needs a majority in each round that it wins; what else its group has may come.
+    /// A renewal needs a majority for every address already held. Other addresses are optional.
     pub(super) fn outcome(&self, tally: &Tally) -> RoundResult {
         let nothing = BTreeSet::new();
         let needed = if matches!(self.phase, HolderPhase::Holding { .. }) { self.addresses.leased() } else { &nothing };
@@ -96,7 +96,7 @@ impl Holder {
 
     fn won(&mut self, until: BootInstant, addresses: BTreeSet<IpAddr>, effects: &mut Vec<HolderEffect>) {
         match self.phase {
-            // The same round may come to be won with more addresses.
+            // Later grants can add addresses to a round that is already won.
             HolderPhase::Holding { until: before, epoch }
                 if until > before || (until == before && !addresses.is_subset(self.addresses.leased())) =>
             {
@@ -104,7 +104,7 @@ impl Holder {
                 self.phase = HolderPhase::Holding { until, epoch };
                 effects.push(HolderEffect::Install { until, fresh: false, epoch });
             }
-            // `Waiting` has no open round that could be won, unless the simulation has turned the rule of dead rounds off.
+            // `Waiting` has no open round unless the simulation disables `dead_rounds`.
             HolderPhase::Asking | HolderPhase::Waiting { .. } => {
                 self.epoch = self.epoch.saturating_add(1);
                 self.epoch_unknown_until = Some(self.rounds.last());
@@ -124,7 +124,7 @@ impl Holder {
         let may_have_granted = matches!(why, RefusalReason::OldRound { .. });
         let held_by = if let RefusalReason::Held { by, .. } = &why { Some(*by) } else { None };
         let Some(tally) = self.rounds.find(round) else { return };
-        // No promise lasts longer, whatever the voter says.
+        // Cap the reported time: no promise lasts longer.
         let longest = promised(self.timing.ttl);
         let free_at = match why {
             RefusalReason::Held { by, remaining } if self.rank.has_handed_over(by, now) => {
@@ -151,9 +151,10 @@ impl Holder {
                 self.phase = HolderPhase::Waiting { retry_at: now };
             }
             HolderPhase::Asking if lost => self.round_lost(now, effects),
-            // Its lease must be over, though its clock does not say so: the machine may have been frozen, and its clock with it.
+            // The lease must have expired although the local clock disagrees. The machine may have
+            // been frozen together with its clock.
             HolderPhase::Holding { .. } if another_holds => {
-                self.remove("a majority of the voters has promised it to another node", Successor::Nobody, effects);
+                self.remove("a majority of voters granted the lease to another node", Successor::Nobody, effects);
             }
             HolderPhase::Holding { .. } if learned => self.ask(now, effects),
             HolderPhase::New
@@ -166,7 +167,7 @@ impl Holder {
         }
     }
 
-    /// A majority would grant what was only a question.
+    /// A majority granted the pre-vote.
     fn would_win(&mut self, round: Round, now: BootInstant, effects: &mut Vec<HolderEffect>) {
         let is_newest = self.rounds.newest().is_some_and(|tally| tally.round == round);
         if self.phase == HolderPhase::Asking && is_newest {
@@ -178,7 +179,8 @@ impl Holder {
         }
     }
 
-    /// Takes up what enough voters of the round have said. Returns whether that was news.
+    /// Adopts the membership or round that enough voters reported. Returns true if anything
+    /// changed.
     fn learn(&mut self, round: Round, now: BootInstant) -> bool {
         let Some(tally) = self.rounds.get(round) else { return false };
         let voices = if self.toggles.two_voices { tally.voices_that_teach() } else { 1 };
@@ -189,7 +191,7 @@ impl Holder {
         adopted || caught_up
     }
 
-    /// Releases the newest round, which was lost, and asks again when a majority can be free.
+    /// Releases the lost round and schedules a retry for when a majority can be free.
     pub(super) fn round_lost(&mut self, now: BootInstant, effects: &mut Vec<HolderEffect>) {
         let again = self.rounds.newest().map_or(now, |tally| self.rank.again(tally, now, self.timing));
         self.silent_since = self.rounds.newest().map(|tally| tally.t0);

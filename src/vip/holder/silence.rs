@@ -1,4 +1,5 @@
-//! Since when no majority of the voters answers a holder, and until when it only asks dry, because another director may hold the group by fallback.
+//! Tracks since when no majority has responded to a holder, and how long it sends only pre-votes
+//! because another director may hold the group in fallback mode.
 
 use super::{Holder, HolderPhase, Round, fitness::Answers};
 use crate::{
@@ -6,16 +7,16 @@ use crate::{
     model::{Fitness, NodeId},
 };
 
-/// See the file's first line.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Silence {
-    /// When the first ask was sent that no majority has answered in time, nor any ask after it.
+    /// Send time of the first request since the last timely majority.
     since: Option<BootInstant>,
-    /// The answers to the last ask that came in time. Later ones win no lease: a majority that always answers late is as good as silent.
+    /// Timely responses to the last request. Late ones win no lease, so a majority that is always
+    /// late counts as lost.
     in_time: Answers,
-    /// A majority has answered an ask of this life.
+    /// True once a majority has responded to this incarnation.
     heard: bool,
-    /// Until then it only asks what the answer would be.
+    /// Only pre-votes are sent until this time.
     dry_until: BootInstant,
 }
 
@@ -25,13 +26,13 @@ impl Silence {
         self.in_time = Answers::default();
     }
 
-    /// A majority has answered the last ask.
+    /// A majority responded to the last request.
     pub fn answered(&mut self) {
         self.rests();
         self.heard = true;
     }
 
-    /// Nothing is asked, so nothing is answered.
+    /// No requests are outstanding, so missing responses mean nothing.
     pub fn rests(&mut self) {
         (self.since, self.in_time) = (None, Answers::default());
     }
@@ -42,27 +43,28 @@ impl Silence {
 }
 
 impl Holder {
-    /// Since when asks are without answers in time of a majority of the voters; `None`: the last ones were answered, or none was sent.
+    /// Time since which requests have had no timely majority. `None` if the last one did, or none
+    /// was sent.
     pub fn unanswered_since(&self) -> Option<BootInstant> {
         self.silence.since
     }
 
-    /// Whether a majority of the voters has ever answered in time.
+    /// Returns true if a majority has ever responded in time.
     pub fn has_been_answered(&self) -> bool {
         self.silence.heard
     }
 
-    /// How fit this node is to hold the group without a lease, too; `None`: nothing of it may be held here.
+    /// This node's fitness for fallback mode, or `None` if it may not hold the group at all.
     pub fn may_hold(&self, now: BootInstant) -> Option<Fitness> {
         (self.unwanted(now).is_none() && self.rank.may_ask(now)).then_some(self.fitness)
     }
 
-    /// Until then it asks dry: whoever holds the group by fallback is to have the lease first.
+    /// Sends only pre-votes until `until`, so that the fallback holder wins the lease first.
     pub fn ask_dry_until(&mut self, until: BootInstant) {
         self.silence.dry_until = until;
     }
 
-    /// A voter has answered; perhaps it was the one that makes a majority.
+    /// Records a voter's response, which may complete a majority.
     pub(super) fn note_answer(&mut self, by: NodeId, round: Round, now: BootInstant) {
         let is_late = round < self.rounds.last() || now > self.rounds.asked_at() + self.timing.renewal_interval();
         let Some(since) = self.silence.since.filter(|_| !is_late) else { return };
@@ -72,7 +74,7 @@ impl Holder {
         }
     }
 
-    /// A majority would grant, and it is not to ask for it yet.
+    /// The pre-vote succeeded, but the fallback holder still has precedence.
     pub(super) fn wait_for_the_present_holder(&mut self, now: BootInstant) {
         let retry_at = self.silence.dry_until.min(now + self.timing.renewal_interval());
         self.phase = HolderPhase::Waiting { retry_at };

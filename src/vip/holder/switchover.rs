@@ -1,4 +1,5 @@
-//! An administrator wants the group on another candidate: the holder asks that one, and lets go once it has offered to take it.
+//! Switchover: the holder asks the target director and releases the group once it offers to take
+//! over.
 
 use super::{Holder, HolderEffect, HolderPhase, LeaseMessage, Successor};
 use crate::{
@@ -6,10 +7,11 @@ use crate::{
     model::{Fitness, NodeId},
 };
 
-/// The candidate has so many ttl to offer itself. One that has rested first has the voters answer it.
+/// Time the target has to send its offer, in ttls. A paused target must first get responses from
+/// the voters.
 pub const OFFERS_WITHIN_TTLS: u32 = 4;
 
-/// Whom an administrator has chosen.
+/// The target of a pending switchover.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Chosen {
     node: NodeId,
@@ -24,7 +26,8 @@ impl Holder {
         }
     }
 
-    /// At once, and with each renewal. It is asked as by a holder that is not fit at all, so that everyone who could hold the group offers itself.
+    /// Sends `Seek` to the target, immediately and with each renewal. `Fitness::NONE` makes any
+    /// eligible target offer.
     pub(super) fn ask_chosen(&mut self, now: BootInstant, effects: &mut Vec<HolderEffect>) {
         self.chosen = self.chosen.filter(|chosen| now < chosen.until);
         effects.extend(self.chosen.map(|Chosen { node: to, .. }| {
@@ -37,7 +40,8 @@ impl Holder {
         self.chosen.is_some_and(|chosen| chosen.node == node)
     }
 
-    /// Where a successor has offered itself, or this node retires, the VIP serves its clients until that one has it.
+    /// Chooses how to release. With a named successor, or when retiring, the VIP keeps forwarding
+    /// behind the fence until the successor has it.
     pub(super) fn letting_go(&self, why: &'static str, successor: Successor) -> HolderEffect {
         let is_in_order = match successor {
             Successor::Nobody => false,
@@ -58,7 +62,8 @@ impl Holder {
         }
     }
 
-    /// The VIP is let go. Whoever was named goes first: a holder that is well would otherwise be quicker, because it knows first that the group is free.
+    /// Lets a named successor go first. A healthy former holder would otherwise win, because it
+    /// knows first that the group is free.
     pub(super) fn make_way(&mut self, successor: Successor, now: BootInstant) {
         self.chosen = None;
         if matches!(successor, Successor::First(_)) && self.fitness == Fitness::WELL {

@@ -1,5 +1,5 @@
-//! The holder, rule by rule. Node 2 of the voters 1, 2, 3 asks with a ttl of 300 ms: a lease counts for 294 ms, its removal begins 15 ms
-//! before, renewals come every 75 ms.
+//! Holder tests, rule by rule. Node 2 of voters 1, 2 and 3 uses a ttl of 300 ms: a lease lasts 294
+//! ms, removal starts 15 ms earlier, and renewals are 75 ms apart.
 
 use super::*;
 use crate::vip::message::{LeaseMembership, MembershipId};
@@ -28,7 +28,6 @@ fn membership(index: u64, sets: &[&[u64]]) -> LeaseMembership {
     LeaseMembership { id: MembershipId { term: 1, leader: NodeId(1), index }, voters, addresses: BTreeMap::new() }
 }
 
-/// The addresses of the group.
 fn vips() -> BTreeSet<IpAddr> {
     [IpAddr::from([192, 0, 2, 10])].into()
 }
@@ -37,7 +36,6 @@ fn remove(why: &'static str) -> HolderEffect {
     HolderEffect::Remove { why }
 }
 
-/// …in good order.
 fn hand_over(why: &'static str, by: u64) -> HolderEffect {
     HolderEffect::HandOver { why, by: at(by) }
 }
@@ -67,7 +65,7 @@ fn asks(nodes: &[u64], round: Round, index: u64, epoch: u64) -> Vec<HolderEffect
     )
 }
 
-/// …and the same, dry.
+/// Like `requests`, but pre-votes.
 fn questions(nodes: &[u64], round: Round, index: u64, epoch: u64) -> Vec<HolderEffect> {
     let mut asks = asks(nodes, round, index, epoch);
     for ask in &mut asks {
@@ -105,10 +103,10 @@ fn hand_over_from(node: u64) -> HolderEvent {
     HolderEvent::Heard { from: NodeId(node), message: LeaseMessage::HandOver { group: web(), first: None } }
 }
 
-/// Swept and told everything but that it is ready; `candidates` best first.
+/// A holder that has swept and has every input except readiness. `candidates` is best first.
 fn unready(candidates: &[u64]) -> Holder {
     let mut holder = Holder::new(NodeId(2), web(), LeaseTiming::of(Duration::from_millis(300)), 100, 7);
-    assert_eq!(holder.deadline(), Some(BootInstant::default()), "it has something to do before it is told anything");
+    assert_eq!(holder.deadline(), Some(BootInstant::default()), "the startup removal is due before any input");
     assert_eq!(holder.step(HolderEvent::Tick, at(0)), vec![remove("guard started")]);
     assert_eq!(holder.step(HolderEvent::Removed, at(0)), vec![]);
     assert_eq!(holder.step(HolderEvent::Membership(membership(5, &[&[1, 2, 3]])), at(0)), vec![]);
@@ -117,7 +115,7 @@ fn unready(candidates: &[u64]) -> Holder {
     holder
 }
 
-/// The best candidate, which has asked round 101 at 1000.
+/// The best candidate, which sent round 101 at 1000 ms.
 fn asking() -> Holder {
     let mut holder = unready(&[2, 3]);
     assert_eq!(holder.step(HolderEvent::Ready(true), at(1000)), asks(&[1, 2, 3], 101, 5, 0));
@@ -125,7 +123,7 @@ fn asking() -> Holder {
     holder
 }
 
-/// …and has got it, to keep until 1294.
+/// Like `requesting`, with the lease won until 1294 ms.
 fn holding() -> Holder {
     let mut holder = asking();
     assert_eq!(holder.step(grant(2, 101), at(1001)), vec![]);
@@ -136,7 +134,7 @@ fn holding() -> Holder {
 }
 
 #[test]
-fn a_guard_that_starts_removes_before_it_sends_anything() {
+fn startup_removes_vip_before_sending() {
     let mut holder = Holder::new(NodeId(2), web(), LeaseTiming::of(Duration::from_millis(300)), 100, 7);
     let first = holder.step(HolderEvent::Membership(membership(5, &[&[1, 2, 3]])), at(0));
     assert_eq!(first, vec![remove("guard started")]);
@@ -147,12 +145,12 @@ fn a_guard_that_starts_removes_before_it_sends_anything() {
 }
 
 #[test]
-fn a_lease_counts_from_before_it_was_asked_for() {
+fn lease_counts_from_before_the_request() {
     assert_eq!(holding().deadline(), Some(at(1075)));
 }
 
 #[test]
-fn a_member_that_was_not_asked_teaches_nothing() {
+fn responses_from_non_voters_are_ignored() {
     for lie in
         [RefusalReason::NewerMembership(membership(900, &[&[4]])), RefusalReason::OldRound { last: u64::MAX }, held(4, 10_000)]
     {
@@ -165,13 +163,13 @@ fn a_member_that_was_not_asked_teaches_nothing() {
         assert_eq!(
             holder.step(HolderEvent::Tick, at(1150)),
             asks(&[1, 2, 3], 103, 5, 5),
-            "the round, the epoch and the voters are its own"
+            "round, epoch and voters are unchanged"
         );
     }
 }
 
 #[test]
-fn an_answer_to_an_earlier_life_counts_for_nothing() {
+fn response_to_earlier_incarnation_is_ignored() {
     let mut holder = asking();
     for voter in [1, 3] {
         let late = LeaseMessage::Grant { group: web(), round: 101, life: 6, lacking: BTreeSet::new(), epoch: 4 };
@@ -181,14 +179,14 @@ fn an_answer_to_an_earlier_life_counts_for_nothing() {
 }
 
 #[test]
-fn a_hand_over_of_somebody_who_is_no_candidate_is_none() {
+fn handover_from_non_candidate_is_ignored() {
     let mut holder = asking();
     assert_eq!(holder.step(hand_over_from(4), at(1001)), vec![]);
     assert_eq!(holder.state(), HolderState::Asking);
 }
 
 #[test]
-fn a_worse_candidate_asks_a_step_later() {
+fn worse_candidate_requests_one_step_later() {
     let mut holder = unready(&[3, 2]);
     assert_eq!(holder.step(HolderEvent::Ready(true), at(1000)), vec![]);
     assert_eq!(holder.deadline(), Some(at(1005)));
@@ -196,16 +194,16 @@ fn a_worse_candidate_asks_a_step_later() {
 }
 
 #[test]
-fn a_renewal_extends_the_lease_from_its_own_t0() {
+fn renewal_extends_lease_from_its_own_t0() {
     let mut holder = holding();
     assert_eq!(holder.step(HolderEvent::Tick, at(1075)), asks(&[1, 2, 3], 102, 5, 5));
-    assert_eq!(holder.step(grant(3, 101), at(1076)), vec![], "a late grant of the round before adds nothing");
+    assert_eq!(holder.step(grant(3, 101), at(1076)), vec![], "a late grant of the previous round changes nothing");
     assert_eq!(holder.step(grant(3, 102), at(1076)), vec![]);
     assert_eq!(holder.step(grant(1, 102), at(1077)), vec![install(1369, false, 5)]);
 }
 
 #[test]
-fn a_failed_renewal_releases_nothing() {
+fn failed_renewal_releases_nothing() {
     let mut holder = holding();
     holder.step(HolderEvent::Tick, at(1075));
     for from in [1, 3] {
@@ -216,11 +214,11 @@ fn a_failed_renewal_releases_nothing() {
 }
 
 #[test]
-fn a_lease_that_runs_out_is_removed_in_time_and_then_released() {
+fn expiring_lease_is_removed_then_released() {
     let mut holder = holding();
     holder.step(HolderEvent::Tick, at(1278));
     assert_eq!(holder.deadline(), Some(at(1279)));
-    assert_eq!(holder.step(HolderEvent::Tick, at(1279)), vec![remove("lease ran out without a renewal")]);
+    assert_eq!(holder.step(HolderEvent::Tick, at(1279)), vec![remove("lease expired without renewal")]);
     assert_eq!(holder.state(), HolderState::Removing);
     assert_eq!(holder.step(grant(1, 102), at(1280)), vec![], "too late");
     let expected = [releases(&[1, 2, 3], 102), questions(&[1, 2, 3], 103, 5, 5)].concat();
@@ -228,32 +226,32 @@ fn a_lease_that_runs_out_is_removed_in_time_and_then_released() {
 }
 
 #[test]
-fn who_wakes_past_the_deadline_removes_first_whatever_woke_it() {
+fn late_wakeup_removes_first_on_any_event() {
     for event in [grant(3, 101), HolderEvent::Tick, HolderEvent::Ready(false), HolderEvent::Installed] {
-        assert_eq!(holding().step(event, at(5000)), vec![remove("lease ran out without a renewal")]);
+        assert_eq!(holding().step(event, at(5000)), vec![remove("lease expired without renewal")]);
     }
 }
 
 #[test]
-fn a_grant_that_comes_too_late_to_be_of_use_installs_nothing() {
+fn late_grant_installs_nothing() {
     let mut holder = asking();
     holder.step(grant(2, 101), at(1001));
     assert_eq!(holder.step(grant(1, 101), at(1279)), [releases(&[1, 2, 3], 101)].concat());
 }
 
 #[test]
-fn a_lost_round_is_released_and_dead() {
+fn lost_round_is_released_and_closed() {
     let mut holder = asking();
     holder.step(grant(2, 101), at(1001));
     holder.step(refuse(1, 101, held(3, 200)), at(1002));
-    assert_eq!(holder.step(refuse(3, 101, held(3, 200)), at(1003)), releases(&[2], 101), "who refused has nothing to release");
+    assert_eq!(holder.step(refuse(3, 101, held(3, 200)), at(1003)), releases(&[2], 101), "voters that refused get no release");
     assert_eq!(holder.step(grant(1, 101), at(1004)), vec![]);
     assert_eq!(holder.step(grant(3, 101), at(1004)), vec![]);
     assert_eq!(holder.state(), HolderState::Asking);
 }
 
 #[test]
-fn asking_again_waits_until_a_majority_can_be_free() {
+fn retry_waits_until_majority_can_be_free() {
     let mut holder = asking();
     for (from, remaining) in [(1, 100), (2, 150), (3, 200)] {
         holder.step(refuse(from, 101, held(3, remaining)), at(1010));
@@ -262,7 +260,7 @@ fn asking_again_waits_until_a_majority_can_be_free() {
 }
 
 #[test]
-fn silence_ends_a_round_after_a_quarter_of_a_ttl() {
+fn round_times_out_after_quarter_ttl() {
     let mut holder = asking();
     assert_eq!(holder.deadline(), Some(at(1075)));
     assert_eq!(holder.step(HolderEvent::Tick, at(1075)), releases(&[1, 2, 3], 101));
@@ -270,7 +268,7 @@ fn silence_ends_a_round_after_a_quarter_of_a_ttl() {
 }
 
 #[test]
-fn a_round_is_counted_with_the_membership_that_its_ask_named() {
+fn round_uses_membership_of_its_request() {
     let mut holder = asking();
     holder.step(HolderEvent::Membership(membership(6, &[&[1, 2, 3, 4, 5]])), at(1001));
     holder.step(grant(2, 101), at(1001));
@@ -278,7 +276,7 @@ fn a_round_is_counted_with_the_membership_that_its_ask_named() {
 }
 
 #[test]
-fn a_joint_membership_needs_both_majorities() {
+fn joint_membership_needs_both_majorities() {
     let mut holder = unready(&[2]);
     holder.step(HolderEvent::Membership(membership(6, &[&[1, 2, 3], &[2, 3, 4]])), at(1));
     assert_eq!(holder.step(HolderEvent::Ready(true), at(1000)), asks(&[1, 2, 3, 4], 101, 6, 0));
@@ -288,7 +286,7 @@ fn a_joint_membership_needs_both_majorities() {
 }
 
 #[test]
-fn the_refusal_of_a_duplicate_does_not_undo_the_grant() {
+fn refused_duplicate_does_not_undo_grant() {
     let mut holder = asking();
     holder.step(grant(1, 101), at(1001));
     holder.step(refuse(1, 101, RefusalReason::OldRound { last: 101 }), at(1001));
@@ -296,9 +294,9 @@ fn the_refusal_of_a_duplicate_does_not_undo_the_grant() {
 }
 
 #[test]
-fn retiring_removes_then_releases_then_hands_over() {
+fn retire_removes_releases_then_hands_over() {
     let mut holder = holding();
-    assert_eq!(holder.step(HolderEvent::Retire, at(1010)), vec![hand_over("retiring", 1279)]);
+    assert_eq!(holder.step(HolderEvent::Retire, at(1010)), vec![hand_over("shutting down or group removed", 1279)]);
     let expected = [releases(&[1, 2, 3], 101), hand_overs(&[3])].concat();
     assert_eq!(holder.step(HolderEvent::Removed, at(1012)), expected);
     assert_eq!(holder.state(), HolderState::Retired);
@@ -307,33 +305,33 @@ fn retiring_removes_then_releases_then_hands_over() {
 }
 
 #[test]
-fn without_rules_in_the_kernel_it_lets_another_have_it() {
+fn unready_holder_hands_over() {
     let mut holder = holding();
-    assert_eq!(holder.step(HolderEvent::Ready(false), at(1010)), vec![remove("rules are not in the kernel")]);
+    assert_eq!(holder.step(HolderEvent::Ready(false), at(1010)), vec![remove("this node is not ready to forward")]);
     let expected = [releases(&[1, 2, 3], 101), hand_overs(&[3])].concat();
     assert_eq!(holder.step(HolderEvent::Removed, at(1012)), expected);
     assert_eq!(holder.state(), HolderState::Idle);
 }
 
 #[test]
-fn who_is_no_candidate_any_more_lets_go() {
+fn former_candidate_releases() {
     let mut holder = holding();
-    assert_eq!(holder.step(HolderEvent::Candidates(vec![NodeId(3)]), at(1010)), vec![remove("no candidate any more")]);
+    assert_eq!(holder.step(HolderEvent::Candidates(vec![NodeId(3)]), at(1010)), vec![remove("this node is no longer a candidate")]);
 }
 
 #[test]
-fn a_kernel_that_refuses_the_vip_is_left_alone_for_a_while() {
+fn install_failure_backs_off() {
     let mut holder = asking();
     holder.step(grant(1, 101), at(1001));
     holder.step(grant(2, 101), at(1001));
-    assert_eq!(holder.step(HolderEvent::InstallFailed, at(1010)), vec![remove("kernel would not take the VIP")]);
+    assert_eq!(holder.step(HolderEvent::InstallFailed, at(1010)), vec![remove("the kernel rejected the VIP")]);
     let expected = [releases(&[1, 2, 3], 101), hand_overs(&[3])].concat();
     assert_eq!(holder.step(HolderEvent::Removed, at(1012)), expected);
     assert_eq!(holder.deadline(), Some(at(4010)));
 }
 
 #[test]
-fn the_successor_asks_at_once_and_again_soon_if_its_ask_overtook_the_release() {
+fn successor_retries_if_request_overtook_release() {
     let mut holder = asking();
     for from in [1, 2, 3] {
         holder.step(refuse(from, 101, held(3, 250)), at(1001));
@@ -346,14 +344,14 @@ fn the_successor_asks_at_once_and_again_soon_if_its_ask_overtook_the_release() {
 }
 
 #[test]
-fn a_better_candidate_does_not_preempt_a_healthy_holder() {
+fn better_candidate_does_not_preempt() {
     let mut holder = holding();
     assert_eq!(holder.step(HolderEvent::Candidates(vec![NodeId(3), NodeId(2)]), at(1010)), vec![]);
     assert_eq!(holder.state(), HolderState::Holding { until: at(1294), epoch: 5 });
 }
 
 #[test]
-fn a_cluster_of_one_asks_itself() {
+fn single_node_cluster_grants_itself() {
     let mut holder = unready(&[2]);
     holder.step(HolderEvent::Membership(membership(6, &[&[2]])), at(1));
     assert_eq!(holder.step(HolderEvent::Ready(true), at(1000)), asks(&[2], 101, 6, 0));
@@ -361,7 +359,7 @@ fn a_cluster_of_one_asks_itself() {
 }
 
 #[test]
-fn the_better_of_two_that_split_the_votes_comes_back_first() {
+fn better_candidate_retries_first_after_split_vote() {
     let split = |candidates: &[u64]| {
         let mut holder = unready(candidates);
         holder.step(HolderEvent::Ready(true), at(1000));
@@ -369,7 +367,7 @@ fn the_better_of_two_that_split_the_votes_comes_back_first() {
         holder.step(grant(2, 101), at(1006));
         holder.step(refuse(1, 101, held(3, 300)), at(1006));
         holder.step(refuse(3, 101, held(3, 300)), at(1006));
-        holder.deadline().expect("it waits")
+        holder.deadline().expect("a retry is scheduled")
     };
     assert!(split(&[2, 3]) <= at(1082));
     assert!(split(&[3, 2]) >= at(1306));

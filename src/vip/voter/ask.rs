@@ -1,4 +1,4 @@
-//! An ask, as a voter has received it.
+//! A lease request as the voter receives it.
 
 use crate::{
     model::NodeId,
@@ -6,7 +6,7 @@ use crate::{
 };
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc, time::Duration};
 
-/// The content of an [`LeaseMessage::Ask`](crate::vip::LeaseMessage::Ask), with its sender.
+/// The content of a `LeaseMessage::Request`, with its sender.
 pub(super) struct ReceivedAsk {
     pub from: NodeId,
     pub round: Round,

@@ -1,4 +1,4 @@
-//! A node asks this voter to renew all that it has promised to it.
+//! The voter's handling of batched renewals.
 
 use super::{Voter, promises::BundleAsk, transition};
 use crate::{
@@ -10,7 +10,8 @@ use crate::{
 };
 
 impl Voter {
-    /// All or nothing, by the rules for a single ask. Why not, the asks for each group tell that follow.
+    /// Renews all or nothing, by the rules for single requests. The sender learns the reason from
+    /// the per-group requests that follow.
     pub(super) fn renew(&mut self, asked: BundleAsk, membership: MembershipId, now: BootInstant) -> LeaseMessage {
         let round = asked.round;
         let in_transition = now < self.rules_since + transition(self.ttl_max);
@@ -19,7 +20,7 @@ impl Voter {
             return LeaseMessage::NotRenewed { round };
         };
         let is_known = membership >= own.id || !self.toggles.refuse_older_membership;
-        // After a change of the rules, what a node has goes on for a while.
+        // Existing leases stay renewable during a configuration transition.
         let may_have = |group: &_| in_transition || candidates.get(group).is_some_and(|allowed| allowed.contains(&asked.from));
         match is_known && self.promises.renew_all(asked, may_have, self.toggles, now) {
             true => LeaseMessage::Renewed { round },

@@ -1,4 +1,4 @@
-//! What a voter has promised: each group by its name to one node, and with it addresses, of which each has one node, whatever the groups are called.
+//! A voter's promises. Each group name and each address is promised to at most one node.
 
 mod bundle;
 
@@ -17,20 +17,19 @@ use std::{
     net::IpAddr,
 };
 
-/// Most addresses that a voter promises of one group: those of an ask, and as many again that earlier lives of its holder have asked for.
+/// Limit on the addresses promised for one group: one request's worth, plus as many again from
+/// earlier incarnations of its holder.
 const MOST_ADDRESSES: usize = 1024;
 
-/// All promises, and what else is remembered of each group.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Promises {
     groups: BTreeMap<VipName, GroupRecord>,
-    /// The groups whose promises have each address.
+    /// Index from an address to the groups whose promises contain it.
     by_address: BTreeMap<IpAddr, BTreeSet<VipName>>,
-    /// What each node has, as it was last reckoned; none where that may have changed since.
+    /// Cached batch id per node. Removed whenever that node's promises change.
     bundles: BTreeMap<NodeId, bundle::KnownBundle>,
 }
 
-/// What a voter remembers of one group.
 #[derive(Clone, Debug, Default)]
 struct GroupRecord {
     promise: Option<Promise>,
@@ -38,27 +37,27 @@ struct GroupRecord {
     epoch: u64,
 }
 
-/// A grant: until it ends, the voter grants the group to no other node, nor any of its addresses.
+/// A grant. Until it expires, neither the group nor its addresses go to another node.
 #[derive(Clone, Debug)]
 struct Promise {
     holder: NodeId,
     round: Round,
     life: Life,
     ends: Ends,
-    /// Each ends with the promise, or sooner, if the group no longer has it.
+    /// An address expires with the promise, or earlier if it has left the group.
     addresses: BTreeMap<IpAddr, Ends>,
 }
 
-/// When a promise ends.
 #[derive(Clone, Copy, Debug)]
 struct Ends {
     until: BootInstant,
-    /// Until then a grant to another life of that holder may still count, so nothing that this life says ends the promise sooner.
+    /// Expiry of grants to other incarnations of the holder. The current incarnation cannot release
+    /// the promise before then.
     other_lives_until: BootInstant,
 }
 
 impl Ends {
-    /// `before`: what it renews.
+    /// `before` is the expiry being renewed.
     fn renewed(until: BootInstant, before: Option<Ends>, same_life: bool, toggles: RuleToggles) -> Self {
         let Some(before) = before else { return Self { until, other_lives_until: BootInstant::default() } };
         let other_lives_until = if same_life { before.other_lives_until } else { before.until };
@@ -70,35 +69,35 @@ impl Ends {
     }
 }
 
-/// An address that is promised to a node, for another group than the one that is asked for.
+/// An address promised to another node for a different group.
 struct Taken {
     by: NodeId,
     until: BootInstant,
 }
 
 impl Promises {
-    /// The last promise for a group: the holder, and until when. It may have run out.
+    /// The holder and expiry of a group's last promise, which may have expired.
     pub fn of(&self, group: &VipName) -> Option<(NodeId, BootInstant)> {
         self.groups.get(group)?.promise.as_ref().map(|promise| (promise.holder, promise.ends.until))
     }
 
-    /// Whether `node` has the promise of a group.
+    /// Returns true if `node` has an unexpired promise for the group.
     pub fn are_with(&self, node: NodeId, group: &VipName, now: BootInstant) -> bool {
         self.of(group).is_some_and(|(holder, until)| holder == node && until > now)
     }
 
-    /// Nothing is remembered.
     #[cfg(test)]
     pub fn are_none(&self) -> bool {
         self.groups.is_empty() && self.by_address.is_empty()
     }
 
-    /// The greatest epoch seen of a group.
+    /// The highest epoch seen for a group.
     pub fn epoch(&self, group: &VipName) -> Option<u64> {
         self.groups.get(group).map(|record| record.epoch)
     }
 
-    /// Forgets what the rules no longer name, except promises that still run; the last round of their holder is in them.
+    /// Drops groups and candidates that are no longer configured. Unexpired promises stay, and
+    /// carry their holder's last round.
     pub fn forget_all_but(&mut self, candidates: &BTreeMap<VipName, Vec<NodeId>>, now: BootInstant) {
         self.bundles.clear();
         self.groups.retain(|group, record| {
@@ -113,7 +112,8 @@ impl Promises {
         });
     }
 
-    /// Takes in the round and the epoch of an ask. A round that is not greater than the last one is refused, where that is `enforced`.
+    /// Records a request's round and epoch. If `enforced`, refuses a round that is not higher than
+    /// the last.
     pub fn see(&mut self, group: &VipName, asked: &ReceivedAsk, enforced: bool) -> Result<(), RefusalReason> {
         let record = self.groups.entry(group.clone()).or_default();
         record.epoch = record.epoch.max(asked.epoch);
@@ -126,8 +126,10 @@ impl Promises {
         }
     }
 
-    /// Promises the group, and those of its addresses that no other node has; returns the others. Shortly after a change of the rules (`in_transition`) the
-    /// nodes that have addresses come first: whoever has none of those that it asks for gets nothing if another has any.
+    /// Promises the group and its free addresses, and returns the withheld ones.
+    ///
+    /// During a configuration transition, current owners come first: a node that has none of the
+    /// requested addresses gets nothing if another node has any.
     pub fn make(
         &mut self,
         group: &VipName,
@@ -158,7 +160,6 @@ impl Promises {
         Ok(lacking)
     }
 
-    /// A holder has let go.
     pub fn release(
         &mut self,
         group: &VipName,
@@ -178,7 +179,8 @@ impl Promises {
             }
             released && (promise.ends.until <= now || any_life)
         });
-        // An ask of this round that arrives after the release must not be granted: no holder would use that promise.
+        // A request of this round that arrives after its release must be refused: no holder would
+        // use that promise.
         if let Some(last) = record.last_rounds.get_mut(&from) {
             *last = round.max(*last);
         }
@@ -191,7 +193,7 @@ impl Promises {
         self.groups.get(group)?.promise.as_ref().filter(|promise| promise.ends.until > now)
     }
 
-    /// Most renewals ask for what has been promised already: nothing is made anew then.
+    /// Fast path for the usual renewal, which changes only the round and expiry.
     fn is_renewed_in_place(
         &mut self,
         group: &VipName,
@@ -236,7 +238,7 @@ impl Promises {
         }
     }
 
-    /// Which addresses of an ask other nodes have, for other groups.
+    /// The requested addresses that other nodes have under other groups.
     fn taken(&self, group: &VipName, asked: &ReceivedAsk, now: BootInstant) -> BTreeMap<IpAddr, Taken> {
         let taken = |address: &IpAddr| {
             let others =
@@ -251,7 +253,7 @@ impl Promises {
         self.promised_with(address, now).any(|(_, promise, _)| promise.holder == node)
     }
 
-    /// The promises that have an address, and until when they have it.
+    /// The unexpired promises that contain `address`, with its expiry.
     fn promised_with(&self, address: IpAddr, now: BootInstant) -> impl Iterator<Item = (&VipName, &Promise, BootInstant)> {
         let groups = self.by_address.get(&address).into_iter().flatten();
         groups.filter_map(move |group| {
@@ -269,8 +271,9 @@ impl GroupRecord {
 }
 
 impl Promise {
-    /// What follows from an ask of the same node that is granted. An address that the asker has in no group any more, as far as it says, is free at once:
-    /// it names an address as long as that is on its interface.
+    /// Builds the promise for a granted request. An address that the same incarnation no longer
+    /// requests is free immediately, because a holder lists an address as long as it is on its
+    /// interface.
     fn renewed(
         running: Option<&Promise>,
         asked: &ReceivedAsk,

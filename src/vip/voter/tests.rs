@@ -1,4 +1,4 @@
-//! The voter, rule by rule.
+//! Voter tests, rule by rule.
 
 use super::*;
 use crate::vip::message::{Life, MembershipId, Round};
@@ -32,7 +32,7 @@ fn candidates(nodes: &[u64]) -> VoterEvent {
     VoterEvent::Candidates(BTreeMap::from([(web(), nodes.iter().copied().map(NodeId).collect())]))
 }
 
-/// Started at 0, told everything; its quiet time ends at [`PROMISED_MS`].
+/// A fully informed voter started at 0. Its quiet period ends at [`PROMISED_MS`].
 fn voter() -> Voter {
     let mut voter = Voter::new(NodeId(1), TTL, at(0));
     assert_eq!(voter.step(VoterEvent::Membership(membership(5)), at(1)), None);
@@ -50,7 +50,7 @@ fn vips(hosts: &[u8]) -> BTreeSet<IpAddr> {
 }
 
 fn answer(voter: &mut Voter, from: u64, message: LeaseMessage, now: u64) -> Result<Round, RefusalReason> {
-    match voter.step(VoterEvent::Heard { from: NodeId(from), message }, at(now)).expect("an ask is answered") {
+    match voter.step(VoterEvent::Heard { from: NodeId(from), message }, at(now)).expect("every request gets a response") {
         VoterEffect::Send { to, message: LeaseMessage::Grant { group, round, .. } } if to == NodeId(from) && group == web() => {
             Ok(round)
         }
@@ -71,7 +71,7 @@ fn release(voter: &mut Voter, from: u64, round: Round, now: u64) {
 }
 
 #[test]
-fn a_promise_excludes_others_until_it_has_run_out() {
+fn promise_excludes_others_until_expiry() {
     let mut voter = voter();
     assert_eq!(ask(&mut voter, 2, 10, 400), Ok(10));
     assert_eq!(voter.promise(&web()), Some((NodeId(2), at(400 + PROMISED_MS))));
@@ -81,7 +81,7 @@ fn a_promise_excludes_others_until_it_has_run_out() {
 }
 
 #[test]
-fn the_holder_renews() {
+fn holder_can_renew() {
     let mut voter = voter();
     assert_eq!(ask(&mut voter, 2, 10, 400), Ok(10));
     assert_eq!(ask(&mut voter, 2, 11, 500), Ok(11));
@@ -89,7 +89,7 @@ fn the_holder_renews() {
 }
 
 #[test]
-fn a_renewal_with_a_shorter_ttl_never_shrinks_a_promise() {
+fn shorter_renewal_does_not_shorten_promise() {
     let mut voter = voter();
     assert_eq!(ask(&mut voter, 2, 10, 400), Ok(10));
     assert_eq!(answer(&mut voter, 2, ask_of(11, 5, ms(100)), 410), Ok(11));
@@ -97,14 +97,14 @@ fn a_renewal_with_a_shorter_ttl_never_shrinks_a_promise() {
 }
 
 #[test]
-fn a_ttl_above_the_cluster_s_is_refused() {
+fn excessive_ttl_is_refused() {
     let mut voter = voter();
     assert_eq!(answer(&mut voter, 2, ask_of(10, 5, ms(301)), 400), Err(RefusalReason::TtlTooLong { max: TTL }));
     assert_eq!(voter.promise(&web()), None);
 }
 
 #[test]
-fn a_round_is_answered_once() {
+fn round_is_answered_once() {
     let mut voter = voter();
     assert_eq!(ask(&mut voter, 2, 10, 400), Ok(10));
     assert_eq!(ask(&mut voter, 2, 10, 401), Err(RefusalReason::OldRound { last: 10 }));
@@ -114,14 +114,14 @@ fn a_round_is_answered_once() {
 }
 
 #[test]
-fn who_counts_with_an_older_membership_is_told_the_newer() {
+fn older_membership_is_refused_with_newer_one() {
     let mut voter = voter();
     assert_eq!(answer(&mut voter, 2, ask_of(10, 4, TTL), 400), Err(RefusalReason::NewerMembership(membership(5))));
-    assert_eq!(answer(&mut voter, 2, ask_of(11, 6, TTL), 401), Ok(11), "a newer one than its own is granted");
+    assert_eq!(answer(&mut voter, 2, ask_of(11, 6, TTL), 401), Ok(11), "a newer membership is accepted");
 }
 
 #[test]
-fn a_truncated_log_takes_the_voter_s_membership_back() {
+fn log_truncation_reverts_membership() {
     let mut voter = voter();
     voter.step(VoterEvent::Membership(membership(4)), at(399));
     assert_eq!(voter.membership(), Some(&membership(4)));
@@ -129,14 +129,14 @@ fn a_truncated_log_takes_the_voter_s_membership_back() {
 }
 
 #[test]
-fn who_is_no_candidate_is_refused_and_leaves_no_trace() {
+fn non_candidate_is_refused_without_state() {
     let mut voter = voter();
     assert_eq!(ask(&mut voter, 9, 10, 400), Err(RefusalReason::NotCandidate));
     assert!(voter.promises.are_none());
 }
 
 #[test]
-fn a_voter_is_quiet_until_every_promise_it_may_have_forgotten_is_over() {
+fn quiet_after_start_until_promises_expire() {
     let mut voter = voter();
     assert_eq!(ask(&mut voter, 2, 10, 2), Err(RefusalReason::Quiet { remaining: ms(304) }));
     assert_eq!(ask(&mut voter, 2, 11, 305), Err(RefusalReason::Quiet { remaining: ms(1) }));
@@ -144,7 +144,7 @@ fn a_voter_is_quiet_until_every_promise_it_may_have_forgotten_is_over() {
 }
 
 #[test]
-fn a_voter_is_quiet_until_it_is_told_membership_and_candidates() {
+fn quiet_until_membership_and_candidates_known() {
     let mut voter = Voter::new(NodeId(1), TTL, at(0));
     assert_eq!(ask(&mut voter, 2, 10, 1000), Err(RefusalReason::Quiet { remaining: TTL }));
     voter.step(VoterEvent::Membership(membership(5)), at(1001));
@@ -154,7 +154,7 @@ fn a_voter_is_quiet_until_it_is_told_membership_and_candidates() {
 }
 
 #[test]
-fn a_release_of_that_round_or_a_later_one_frees_the_group() {
+fn release_of_same_or_later_round_frees_group() {
     for released in [10, 11] {
         let mut voter = voter();
         assert_eq!(ask(&mut voter, 2, 10, 400), Ok(10));
@@ -164,7 +164,7 @@ fn a_release_of_that_round_or_a_later_one_frees_the_group() {
 }
 
 #[test]
-fn a_release_by_another_or_of_an_earlier_round_frees_nothing() {
+fn foreign_or_stale_release_is_ignored() {
     let mut voter = voter();
     assert_eq!(ask(&mut voter, 2, 10, 400), Ok(10));
     release(&mut voter, 3, 99, 401);
@@ -173,7 +173,7 @@ fn a_release_by_another_or_of_an_earlier_round_frees_nothing() {
 }
 
 #[test]
-fn an_ask_that_its_own_release_has_overtaken_is_not_granted() {
+fn request_overtaken_by_its_release_is_refused() {
     let mut voter = voter();
     assert_eq!(ask(&mut voter, 2, 10, 400), Ok(10));
     release(&mut voter, 2, 11, 401);
@@ -181,7 +181,7 @@ fn an_ask_that_its_own_release_has_overtaken_is_not_granted() {
 }
 
 #[test]
-fn a_release_ends_what_its_own_life_was_promised_and_no_more() {
+fn release_affects_only_its_incarnation() {
     let said = |life, message| match message {
         LeaseMessage::Ask { group, round, membership, ttl, addresses, dry, epoch, .. } => {
             LeaseMessage::Ask { group, round, life, membership, ttl, addresses, dry, epoch }
@@ -195,23 +195,23 @@ fn a_release_ends_what_its_own_life_was_promised_and_no_more() {
     };
     let mut voter = voter();
     assert_eq!(answer(&mut voter, 2, said(1, ask_of(10, 5, TTL)), 400), Ok(10));
-    assert_eq!(released(&mut voter, 2, 401), Some((NodeId(2), at(706))), "late, and of a life whose clock was ahead");
+    assert_eq!(released(&mut voter, 2, 401), Some((NodeId(2), at(706))), "late release from an incarnation whose clock was ahead");
     assert_eq!(answer(&mut voter, 2, said(2, ask_of(901, 5, TTL)), 410), Ok(901), "the same node need not wait for itself");
     assert_eq!(released(&mut voter, 1, 411), Some((NodeId(2), at(716))));
     assert_eq!(released(&mut voter, 2, 412), Some((NodeId(2), at(716))), "an earlier round");
     let message = LeaseMessage::Release { group: web(), round: 901, life: 2 };
     voter.step(VoterEvent::Heard { from: NodeId(2), message }, at(413));
-    assert_eq!(voter.promise(&web()), Some((NodeId(2), at(706))), "until the other life's would have run out");
+    assert_eq!(voter.promise(&web()), Some((NodeId(2), at(706))), "lasts until the other incarnation's grant expires");
 }
 
 #[test]
-fn a_promise_outlives_the_rules_that_allowed_it() {
+fn promise_outlives_configuration_change() {
     let mut voter = voter();
     assert_eq!(ask(&mut voter, 2, 10, 400), Ok(10));
     voter.step(candidates(&[3]), at(410));
     assert_eq!(ask(&mut voter, 3, 20, 411), Err(RefusalReason::Held { by: NodeId(2), remaining: ms(295) }));
     voter.step(candidates(&[2, 3]), at(412));
-    assert_eq!(ask(&mut voter, 2, 10, 413), Err(RefusalReason::OldRound { last: 10 }), "nor is its round forgotten");
+    assert_eq!(ask(&mut voter, 2, 10, 413), Err(RefusalReason::OldRound { last: 10 }), "the round is remembered too");
     voter.step(VoterEvent::Candidates(BTreeMap::new()), at(414));
     assert!(!voter.promises.are_none());
     voter.step(VoterEvent::Candidates(BTreeMap::new()), at(800));
@@ -219,7 +219,7 @@ fn a_promise_outlives_the_rules_that_allowed_it() {
 }
 
 #[test]
-fn the_greatest_epoch_is_passed_on() {
+fn highest_epoch_is_returned() {
     let mut voter = voter();
     let ask = |round, epoch| match ask_of(round, 5, TTL) {
         LeaseMessage::Ask { group, round, life, membership, ttl, addresses, dry, .. } => {
@@ -235,7 +235,7 @@ fn the_greatest_epoch_is_passed_on() {
 }
 
 #[test]
-fn a_question_is_answered_like_an_ask_and_promises_nothing() {
+fn pre_vote_is_answered_without_promise() {
     let mut voter = voter();
     let question = |round| match ask_of(round, 5, TTL) {
         LeaseMessage::Ask { group, round, life, membership, ttl, addresses, epoch, .. } => {
@@ -249,5 +249,5 @@ fn a_question_is_answered_like_an_ask_and_promises_nothing() {
     let promise = voter.promise(&web());
     assert!(matches!(answer(&mut voter, 2, question(11), 402), Err(RefusalReason::Held { by: NodeId(3), .. })));
     assert_eq!(answer(&mut voter, 3, question(11), 403), Ok(11));
-    assert_eq!(voter.promise(&web()), promise, "it is not renewed either");
+    assert_eq!(voter.promise(&web()), promise, "a pre-vote does not renew either");
 }

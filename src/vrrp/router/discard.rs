@@ -1,4 +1,4 @@
-//! Which advertisements a virtual router does not listen to.
+//! Validation of received advertisements.
 
 use super::events::DiscardReason;
 use crate::vrrp::{
@@ -7,8 +7,8 @@ use crate::vrrp::{
 };
 use std::net::IpAddr;
 
-/// Why the router with these settings and the address `own` discards what `source` sent; `None`: it listens to it.
-/// Another list of addresses is no reason (RFC 9568 §7.1).
+/// Returns the reason to discard an advertisement from `source`, if any. A different address list
+/// is accepted (RFC 9568 §7.1).
 pub(super) fn reason(settings: &RouterSettings, own: IpAddr, heard: &Advertisement, source: IpAddr) -> Option<DiscardReason> {
     if heard.vrid != settings.vrid {
         return Some(DiscardReason::Vrid);

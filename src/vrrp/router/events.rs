@@ -1,94 +1,92 @@
-//! The interface between a virtual router and its driver: what it is told, and what it wants done.
+//! Inputs and effects of the VRRP state machine.
 
 use crate::{clock::BootInstant, vrrp::advertisement::Advertisement};
 use std::net::IpAddr;
 
-/// Where a virtual router stands, in the words of keepalived.
+/// A virtual router's state, in keepalived's terms.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum RouterState {
-    /// It takes no part (FAULT or STOP; `Initialize` in the RFCs).
+    /// Not participating (FAULT or STOP; `Initialize` in the RFCs).
     Down,
-    /// It watches the Master (BACKUP).
+    /// Monitoring the Master (BACKUP).
     Backup,
-    /// It has the addresses (MASTER; `Active` in RFC 9568).
+    /// Holding the addresses (MASTER; `Active` in RFC 9568).
     Master,
 }
 
-/// What happened.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum RouterEvent {
-    /// It may take part from now on.
+    /// Start participating.
     Startup {
-        /// It does not wait for its preemption delay if the first Master it hears has a lower priority.
+        /// Skip the preemption delay if the first Master seen has a lower priority.
         preempt_now: bool,
     },
-    /// It may take part no more: the agent ends, the interface is down, or a check says that this machine cannot serve.
+    /// Stop participating: the agent is stopping, the interface is down, or a track failed.
     Shutdown,
     /// An advertisement was received and decoded.
     Heard {
-        /// What it says.
         advertisement: Advertisement,
-        /// The source address of its packet.
         source: IpAddr,
     },
-    /// The [`deadline`](super::Router::deadline) has come. Messages that were received before are to be told first.
+    /// The deadline passed. Deliver advertisements that arrived earlier first.
     Look,
-    /// The checks that it depends on give it this priority. As with keepalived, it is brought into 1 to 254, and an owner keeps 255.
+    /// Sets the effective priority. As in keepalived, it is clamped to 1..=254 and an owner keeps
+    /// 255.
     PriorityIs(u8),
-    /// Its own packets have this source address from now on.
+    /// Sets the source address of sent packets.
     SourceIs(IpAddr),
-    /// The kernel would not take the addresses.
+    /// The kernel rejected the addresses.
     Refused,
-    /// Another virtual router, without which it is not to have the addresses, is not Master.
+    /// Another router in the same sync group is not Master.
     StepBack,
-    /// An administrator, or a director that is fitter, wants another router to be Master.
+    /// An operator or a fitter director requested a switchover.
     GiveWay,
-    /// An advertisement could not be sent there: to one router, or to all of the network.
+    /// Sending to these unicast or multicast destinations failed.
     Unsent(Vec<IpAddr>),
 }
 
-/// What is to be done, in this order.
+/// An action for the driver. Effects are applied in order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RouterEffect {
-    /// Send [`RouterSettings::advertisement`](crate::vrrp::RouterSettings::advertisement) with this priority.
+    /// Send `RouterSettings::advertisement` with this priority.
     Send {
-        /// 0: it gives the addresses up.
+        /// 0 resigns.
         priority: u8,
     },
-    /// Put the addresses on the interface, or leave them there, with a lifetime until then, so that they do not outlive the agent.
+    /// Add or keep the addresses, with a kernel lifetime so that they do not outlive the agent.
     Hold {
-        /// The time at which a Backup of the lowest priority takes over at the latest if it hears nothing more.
+        /// Time by which even the lowest-priority Backup takes over if advertisements stop.
         until: BootInstant,
-        /// They were not there: announce them by gratuitous ARP or neighbour advertisements.
+        /// True for a new Master: announce by gratuitous ARP or neighbour advertisement.
         fresh: bool,
     },
-    /// Announce the addresses again: another router had them too, and hosts may have learned its MAC address.
+    /// Re-announce the addresses. Another router had them too, and hosts may have cached its MAC.
     Announce,
-    /// Take the addresses off.
+    /// Remove the addresses.
     Remove {
-        /// In one line, for the log.
+        /// One-line reason for the log.
         why: &'static str,
     },
-    /// Count an advertisement that was not for this virtual router.
+    /// Count a discarded advertisement.
     Discard {
-        /// The label of the counter.
         why: DiscardReason,
     },
 }
 
-/// Why a well-formed advertisement does not concern a virtual router (RFC 3768 §7.1, RFC 9568 §7.1).
+/// Reason to discard a well-formed advertisement (RFC 3768 §7.1, RFC 9568 §7.1).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum DiscardReason {
-    /// It is of another virtual router.
+    /// Different virtual router id.
     Vrid,
-    /// It is of the other address family, which has virtual routers of its own.
+    /// Different address family, which has separate virtual routers.
     Family,
-    /// It is of the other version.
+    /// Different protocol version.
     Version,
-    /// It has another type of authentication or another password.
+    /// Different authentication type or password.
     Authentication,
-    /// It has another interval than this router, which version 2 does not allow.
+    /// Different interval, which version 2 forbids.
     Interval,
-    /// It has this router's own source address: the network returned it, or two machines have the same address.
+    /// Sent from this router's own address: the network looped it back, or the address is
+    /// duplicated.
     OwnAddress,
 }

@@ -1,50 +1,50 @@
-//! What a Backup knows of its Master, and when it takes over from it.
+//! A Backup's master-down timer.
 
 use super::times;
 use crate::{clock::BootInstant, vrrp::advertisement::VrrpVersion};
 use std::time::Duration;
 
-/// A Backup's view of its Master. The time of its end is computed when asked for, since the priority may change meanwhile.
+/// The deadline is computed on demand, because the priority can change while the timer runs.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Watch {
-    /// When the timer was last set.
+    /// Time of the last reset.
     since: BootInstant,
-    /// The Master's time between two advertisements (`Master_Adver_Interval`, `Active_Adver_Interval`).
+    /// The Master's interval (`Master_Adver_Interval`, `Active_Adver_Interval`).
     interval: Duration,
-    /// The Master has given up: only the skew is waited for.
+    /// The Master resigned, so only the skew remains.
     has_resigned: bool,
-    /// A Master of lower priority is left alone until then; `None`: none was heard yet.
+    /// End of the preemption delay. `None` until a lower-priority Master is seen.
     preempts_at: Option<BootInstant>,
 }
 
 impl Watch {
-    /// Begins with the interval that the Master is thought to have.
+    /// Starts with the Master's assumed interval.
     pub fn new(interval: Duration, now: BootInstant) -> Self {
         Self { since: now, interval, has_resigned: false, preempts_at: None }
     }
 
-    /// The same, but a Master of lower priority is not left alone.
+    /// Skips the preemption delay.
     pub fn that_preempts_now(self) -> Self {
         Self { preempts_at: Some(self.since), ..self }
     }
 
-    /// When a Backup of this priority takes over.
+    /// Takeover time for a Backup with this priority.
     pub fn end(&self, version: VrrpVersion, priority: u8) -> BootInstant {
         let wait = if self.has_resigned { times::skew } else { times::master_down };
         self.since + wait(version, priority, self.interval)
     }
 
-    /// The Master gives up.
     pub fn resigns(&mut self, now: BootInstant) {
         (self.since, self.has_resigned) = (now, true);
     }
 
-    /// The Master is there, and is to stay.
+    /// Resets the timer for a Master that is not to be preempted.
     pub fn follow(&mut self, interval: Duration, now: BootInstant) {
         *self = Self::new(interval, now);
     }
 
-    /// The Master is there, but has a lower priority. After `delay` its advertisements set the timer no more, so that it ends.
+    /// Handles a lower-priority Master. Its advertisements reset the timer only until `delay` has
+    /// passed.
     pub fn tolerate(&mut self, interval: Duration, delay: Duration, now: BootInstant) {
         let preempts_at = *self.preempts_at.get_or_insert(now + delay);
         if now < preempts_at {

@@ -1,12 +1,13 @@
-//! Tests of `signature`, with messages that others have published.
+//! Signature tests with published test vectors.
 
 use super::*;
 use crate::vrrp::{Authentication, ChecksumForm, MULTICAST_V4, RouterSettings, VrrpVersion, decode, encode_signed};
 use data_encoding::HEXLOWER;
 use std::net::Ipv4Addr;
 
-/// The messages by which keepalived's own test checks this, from the draft's appendix: key 1 is 00 01 … 1f, the id 51, the priority 200, the interval 1 s. A python3
-/// script (`hmac`, `hashlib`) that was written from the layout has found the same HMACs. None was captured from a keepalived that runs.
+/// Vectors from the draft's appendix, which keepalived's own test uses: key 1 is 00 01 … 1f, VRID
+/// 51, priority 200, interval 1 s. An independent Python script (`hmac`, `hashlib`) computed the
+/// same HMACs. None was captured from a running keepalived.
 const SIGNED_V4: (&str, &str, &str) =
     ("198.51.100.10", "224.0.0.18", "3133c80100644402c00002640101000068000000800000001b84bc4e8e43892dc6d98448f8ee2265");
 const SIGNED_V6: (&str, &str, &str) = (
@@ -14,7 +15,7 @@ const SIGNED_V6: (&str, &str, &str) = (
     "fe80::20",
     "3133c8010064a2e9fe800000000000000000000000000100010100006800000080000000c8c56146ebfd66ee10ec4d8186461b78",
 );
-/// When they were signed.
+/// Signing time of the vectors.
 const THEN: Duration = Duration::from_millis(0x6800_0000 * 1000 + 500);
 
 fn hmac(mode: VrrpHmacMode) -> VrrpHmac {
@@ -31,14 +32,14 @@ fn bytes(hex: &str) -> Vec<u8> {
     HEXLOWER.decode(hex.as_bytes()).unwrap()
 }
 
-/// As one finds it who has heard nothing before.
+/// Verifies with empty replay state.
 fn flaw_of(payload: &[u8], source: &str, hmac: &VrrpHmac, unix: Duration) -> Option<SignatureFlaw> {
     let message = SignedMessage::of(payload, ip(source));
     flaw(message.as_ref(), ip(source), hmac, &mut ReplayMarks::default(), unix)
 }
 
 #[test]
-fn messages_that_keepalived_is_tested_by_are_believed_and_written_byte_for_byte() {
+fn keepalived_vectors_verify_and_encode_exactly() {
     let hmac = hmac(VrrpHmacMode::Enforce);
     for (source, destination, hex) in [SIGNED_V4, SIGNED_V6] {
         let advertisement = decode(&bytes(hex), ip(source), ip(destination)).unwrap();
@@ -51,7 +52,7 @@ fn messages_that_keepalived_is_tested_by_are_believed_and_written_byte_for_byte(
 }
 
 #[test]
-fn version_2_is_signed_behind_its_empty_password() {
+fn v2_trailer_follows_empty_password() {
     let (hmac, source) = (hmac(VrrpHmacMode::Enforce), "10.9.0.1");
     let settings = RouterSettings::new(VrrpVersion::V2(Authentication::None), 51, vec![ip("10.9.0.100")]).unwrap();
     let advertisement = settings.advertisement(100);
@@ -63,19 +64,20 @@ fn version_2_is_signed_behind_its_empty_password() {
 }
 
 #[test]
-fn each_changed_byte_is_noticed_but_for_the_checksum() {
+fn any_changed_byte_except_checksum_is_detected() {
     let (source, _, hex) = SIGNED_V4;
     let hmac = hmac(VrrpHmacMode::Enforce);
     for at in 0..bytes(hex).len() {
         let mut payload = bytes(hex);
         payload[at] ^= 1;
         let expected = match at {
-            // Another number of addresses makes it another length: then it is not signed at all.
+            // A different address count changes the expected length, so the message counts as
+            // unsigned.
             3 => Some(SignatureFlaw::Missing),
             6 | 7 => None,
             12 | 14 | 15 => Some(SignatureFlaw::Scheme),
             13 => Some(SignatureFlaw::KeyId),
-            // By 256 seconds at least.
+            // Changes the time by at least 256 seconds.
             16..=18 => Some(SignatureFlaw::Time),
             _ => Some(SignatureFlaw::Wrong),
         };
@@ -84,7 +86,7 @@ fn each_changed_byte_is_noticed_but_for_the_checksum() {
 }
 
 #[test]
-fn a_signature_is_for_one_sender_and_by_the_key_that_it_names() {
+fn signature_is_bound_to_sender_and_key() {
     let (source, _, hex) = SIGNED_V4;
     let hmac = hmac(VrrpHmacMode::Enforce);
     assert_eq!(flaw_of(&bytes(hex), "198.51.100.11", &hmac, THEN), Some(SignatureFlaw::Wrong));
@@ -93,7 +95,7 @@ fn a_signature_is_for_one_sender_and_by_the_key_that_it_names() {
 }
 
 #[test]
-fn a_key_that_is_hidden_signs_nothing_and_nothing_is_believed_by_it() {
+fn redacted_key_neither_signs_nor_verifies() {
     let (source, destination, hex) = SIGNED_V4;
     let mut hidden = hmac(VrrpHmacMode::Enforce);
     hidden.hide_keys();
@@ -103,7 +105,7 @@ fn a_key_that_is_hidden_signs_nothing_and_nothing_is_believed_by_it() {
 }
 
 #[test]
-fn the_clocks_may_differ_by_the_window_unless_they_do_not_count() {
+fn clock_skew_is_limited_by_time_window() {
     let (source, _, hex) = SIGNED_V4;
     let hmac = hmac(VrrpHmacMode::Enforce);
     let timeless = VrrpHmac { time_window: None, ..hmac.clone() };
@@ -117,7 +119,7 @@ fn the_clocks_may_differ_by_the_window_unless_they_do_not_count() {
 }
 
 #[test]
-fn a_message_is_believed_once_and_a_wrong_one_leaves_no_mark() {
+fn replay_is_rejected_and_forgery_leaves_no_mark() {
     let (source, _, hex) = SIGNED_V4;
     let (hmac, mut marks) = (hmac(VrrpHmacMode::Enforce), ReplayMarks::default());
     let mut hears = |payload: &[u8]| {
@@ -125,14 +127,14 @@ fn a_message_is_believed_once_and_a_wrong_one_leaves_no_mark() {
         flaw(message.as_ref(), ip(source), &hmac, &mut marks, THEN)
     };
     let mut forged = bytes(hex);
-    // A later number, which would shut out the true sender.
+    // A later sequence number, which would lock out the real sender.
     forged[19] += 1;
     assert_eq!(hears(&forged), Some(SignatureFlaw::Wrong));
     assert_eq!([hears(&bytes(hex)), hears(&bytes(hex))], [None, Some(SignatureFlaw::Replayed)]);
 }
 
 #[test]
-fn routers_come_to_sign_in_three_steps_and_hear_each_other_all_the_time() {
+fn adjacent_rollout_modes_interoperate() {
     let source = IpAddr::from(Ipv4Addr::new(198, 51, 100, 10));
     let modes = [VrrpHmacMode::ReceiveOnly, VrrpHmacMode::Permissive, VrrpHmacMode::Enforce];
     let advertisement = decode(&bytes(SIGNED_V4.2), source, MULTICAST_V4.into()).unwrap();
@@ -145,7 +147,7 @@ fn routers_come_to_sign_in_three_steps_and_hear_each_other_all_the_time() {
     assert_eq!(receive_only, [None; 3]);
     assert_eq!(permissive, [Some(SignatureFlaw::Tolerated), None, None]);
     assert_eq!(enforce, [Some(SignatureFlaw::Missing), None, None]);
-    // What is wrong counts in every mode.
+    // A wrong signature is rejected in every mode.
     let mut payload = bytes(SIGNED_V4.2);
     payload[2] = 255;
     for mode in modes {

@@ -1,10 +1,10 @@
-//! Tests of `wire`, with messages that other programs wrote.
+//! Wire format tests, with messages produced by other programs.
 
 use super::*;
 use crate::vrrp::RouterSettings;
 use proptest::prelude::*;
 
-/// What two keepalived 2.2.7 were heard to send: source, priority, payload.
+/// Captured from two instances of keepalived 2.2.7: source, priority, payload.
 const KEEPALIVED: [(&str, u8, &str); 4] = [
     ("10.9.0.1", 150, "31339601006443610a090064"),
     ("10.9.0.2", 100, "31336401006475600a090064"),
@@ -12,11 +12,11 @@ const KEEPALIVED: [(&str, u8, &str); 4] = [
     ("10.9.0.2", 0, "313300010064d9600a090064"),
 ];
 
-// These were computed by a python3 script that sums 16-bit words (RFC 1071) and shares nothing with this code.
+// Computed by an independent Python script (RFC 1071).
 const V2_PLAIN: &str = "21336402000165ee0a0900640a0900650000000000000000";
 const V2_SECRET: &str = "213396010103010f0a0900647365637265740000";
 const V3_IPV6: &str = "3107c80200fadb87fe80000000000000000000000000000120010db8000000000000000000000001";
-/// As keepalived sends it where `virtual_ipaddress` has no link-local address.
+/// As keepalived sends it when `virtual_ipaddress` has no link-local address.
 const V3_IPV6_GLOBAL: &str = "3134640100643d8520010db8000000000000000000000100";
 const V3_MESSAGE_ONLY: &str = "3133960100642dfa0a090064";
 
@@ -35,13 +35,13 @@ fn advertisement(version: VrrpVersion, vrid: u8, priority: u8, millis: u64, addr
     Advertisement { version, vrid, priority, interval: Duration::from_millis(millis), addresses }
 }
 
-/// `hex` is exactly what is made of `expected`, and is read as that.
+/// Asserts that `expected` encodes to `hex` and decodes from it.
 fn assert_same(hex: &str, source: &str, destination: IpAddr, form: ChecksumForm, expected: &Advertisement) {
     assert_eq!(decode(&bytes(hex), ip(source), destination).as_ref(), Ok(expected));
     assert_eq!(encode(expected, ip(source), destination, form), bytes(hex));
 }
 
-/// The message with this byte changed and its checksum made right again.
+/// The message with one byte changed and the checksum corrected.
 fn changed(hex: &str, at: usize, value: u8) -> Vec<u8> {
     let mut message = bytes(hex);
     message[at] = value;
@@ -49,7 +49,7 @@ fn changed(hex: &str, at: usize, value: u8) -> Vec<u8> {
     message
 }
 
-/// Gives the message the checksum that it has over IPv4 without a pseudo header.
+/// Writes the IPv4 checksum without a pseudo header.
 fn make_sound(message: &mut [u8]) {
     message[6..8].fill(0);
     let sum = checksum(message, ChecksumForm::MessageOnly, ip("10.9.0.1"), MULTICAST_V4.into());
@@ -61,7 +61,7 @@ fn decode_v4(message: &[u8]) -> Result<Advertisement, WireError> {
 }
 
 #[test]
-fn messages_of_keepalived_are_read_and_written_byte_for_byte() {
+fn keepalived_messages_round_trip() {
     for (source, priority, hex) in KEEPALIVED {
         let expected = advertisement(VrrpVersion::V3, 51, priority, 1000, &["10.9.0.100"]);
         assert_same(hex, source, MULTICAST_V4.into(), ChecksumForm::PseudoHeader, &expected);
@@ -69,13 +69,13 @@ fn messages_of_keepalived_are_read_and_written_byte_for_byte() {
 }
 
 #[test]
-fn version_3_over_ipv4_may_leave_the_pseudo_header_out_of_the_checksum() {
+fn v3_ipv4_checksum_may_omit_pseudo_header() {
     let expected = advertisement(VrrpVersion::V3, 51, 150, 1000, &["10.9.0.100"]);
     assert_same(V3_MESSAGE_ONLY, "10.9.0.1", MULTICAST_V4.into(), ChecksumForm::MessageOnly, &expected);
 }
 
 #[test]
-fn version_3_over_ipv6_always_has_the_pseudo_header_in_the_checksum() {
+fn v3_ipv6_checksum_includes_pseudo_header() {
     let expected = advertisement(VrrpVersion::V3, 7, 200, 2500, &["fe80::1", "2001:db8::1"]);
     for form in FORMS {
         assert_same(V3_IPV6, "fe80::a", MULTICAST_V6.into(), form, &expected);
@@ -84,7 +84,7 @@ fn version_3_over_ipv6_always_has_the_pseudo_header_in_the_checksum() {
 }
 
 #[test]
-fn version_2_is_read_and_written_with_and_without_a_password() {
+fn v2_round_trips_with_and_without_password() {
     let plain = advertisement(VrrpVersion::V2(Authentication::None), 51, 100, 1000, &["10.9.0.100", "10.9.0.101"]);
     let password = Authentication::SimpleText(Password::of_text("secret"));
     let secret = advertisement(VrrpVersion::V2(password), 51, 150, 3000, &["10.9.0.100"]);
@@ -95,13 +95,13 @@ fn version_2_is_read_and_written_with_and_without_a_password() {
 }
 
 #[test]
-fn a_password_is_cut_after_eight_bytes_and_not_shown() {
+fn password_is_truncated_and_redacted() {
     assert_eq!(Password::of_text("longpassword"), Password(*b"longpass"));
     assert_eq!(format!("{:?}", Password::of_text("secret")), "Password(..)");
 }
 
 #[test]
-fn ethernet_padding_behind_a_message_is_ignored() {
+fn ethernet_padding_is_ignored() {
     for hex in [KEEPALIVED[0].2, V2_SECRET] {
         let padded = [bytes(hex), vec![0xff; 14]].concat();
         assert_eq!(decode_v4(&padded), decode_v4(&bytes(hex)));
@@ -110,19 +110,19 @@ fn ethernet_padding_behind_a_message_is_ignored() {
 }
 
 #[test]
-fn a_message_that_ends_too_early_is_refused_at_every_length() {
+fn truncated_message_is_rejected() {
     for hex in [KEEPALIVED[0].2, V2_SECRET] {
         let message = bytes(hex);
         for length in 0..message.len() {
             let needed = if length < HEADER_BYTES { HEADER_BYTES } else { message.len() };
             assert_eq!(decode_v4(&message[..length]), Err(WireError::Short { length, needed }));
-            assert_eq!(vrid(&message[..length]), if length > 1 { 51 } else { 0 }, "whose it is can be read");
+            assert_eq!(vrid(&message[..length]), if length > 1 { 51 } else { 0 }, "the VRID is still readable");
         }
     }
 }
 
 #[test]
-fn each_wrong_field_has_its_own_error() {
+fn each_invalid_field_has_its_own_error() {
     let v3 = KEEPALIVED[0].2;
     assert_eq!(decode_v4(&changed(v3, 0, 0x41)), Err(WireError::Version(4)));
     assert_eq!(decode_v4(&changed(v3, 0, 0x32)), Err(WireError::Type(2)));
@@ -135,25 +135,25 @@ fn each_wrong_field_has_its_own_error() {
 }
 
 #[test]
-fn over_ipv6_a_first_address_that_is_not_link_local_is_taken_as_keepalived_takes_it() {
+fn ipv6_accepts_global_first_address() {
     let expected = advertisement(VrrpVersion::V3, 52, 100, 1000, &["2001:db8::100"]);
     assert_same(V3_IPV6_GLOBAL, "fe80::a", MULTICAST_V6.into(), ChecksumForm::PseudoHeader, &expected);
 }
 
 #[test]
-fn the_reserved_bits_before_the_interval_are_ignored() {
+fn reserved_bits_are_ignored() {
     let expected = advertisement(VrrpVersion::V3, 51, 150, 1000, &["10.9.0.100"]);
     assert_eq!(decode_v4(&changed(KEEPALIVED[0].2, 4, 0xf0)), Ok(expected));
 }
 
 #[test]
-fn a_packet_that_a_router_has_forwarded_is_refused() {
+fn forwarded_packet_is_rejected() {
     assert_eq!(check_hop_limit(255), Ok(()));
     assert_eq!(check_hop_limit(254), Err(WireError::HopLimit(254)));
 }
 
 #[test]
-fn one_changed_bit_is_noticed() {
+fn single_bit_error_is_detected() {
     for bit in 0..bytes(V2_SECRET).len() * 8 {
         let mut message = bytes(V2_SECRET);
         message[bit / 8] ^= 1 << (bit % 8);
@@ -176,8 +176,8 @@ fn any_settings() -> impl Strategy<Value = RouterSettings> {
 
 proptest! {
     #[test]
-    fn no_bytes_make_the_decoder_panic(mut message in prop::collection::vec(any::<u8>(), 0..60), is_sound: bool, v2: bool) {
-        // Half of them have a right head and a right checksum, so that they come as far as the fields.
+    fn decoder_never_panics(mut message in prop::collection::vec(any::<u8>(), 0..60), is_sound: bool, v2: bool) {
+        // Give half of them a valid header and checksum, so that decoding reaches the fields.
         if is_sound && message.len() >= 20 {
             message.truncate(message.len() / 4 * 4);
             message[0] = if v2 { 0x21 } else { 0x31 };
@@ -190,7 +190,7 @@ proptest! {
     }
 
     #[test]
-    fn all_settings_can_be_sent_and_are_read_again(
+    fn all_settings_round_trip(
         settings in any_settings(), priority: u8, form in prop::sample::select(&FORMS[..]),
     ) {
         let sent = settings.advertisement(priority);

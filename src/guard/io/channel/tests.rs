@@ -1,4 +1,4 @@
-//! The worker's end of the channel, against a scripted guard.
+//! Tests of the worker's end of the channel against a scripted guard.
 
 use super::*;
 use crate::model::{Holding, KeyId, Secret};
@@ -23,7 +23,7 @@ async fn say(guard: &mut UnixStream, what: ToWorker) {
 }
 
 #[tokio::test]
-async fn a_membership_is_known_only_after_the_guards_answer_to_it() {
+async fn membership_waits_for_matching_ack() {
     let (channel, mut guard) = pair();
     let membership = LeaseMembership { id: MembershipId { term: 1, leader: NodeId(1), index: 7 }, ..LeaseMembership::default() };
     let other = MembershipId { index: 6, ..membership.id };
@@ -40,7 +40,7 @@ async fn a_membership_is_known_only_after_the_guards_answer_to_it() {
 }
 
 #[tokio::test]
-async fn a_guard_that_goes_away_fails_questions_and_stops_the_worker() {
+async fn guard_exit_fails_requests_and_stops_worker() {
     let (channel, mut guard) = pair();
     let asked = tokio::spawn({
         let handle = channel.handle.clone();
@@ -50,11 +50,11 @@ async fn a_guard_that_goes_away_fails_questions_and_stops_the_worker() {
     drop(guard);
     assert_eq!(asked.await.unwrap(), Err(GuardGone));
     channel.stop.cancelled().await;
-    assert!(!channel.ending.is_cancelled(), "it did not say that the agent ends");
+    assert!(!channel.ending.is_cancelled(), "the guard did not announce a shutdown");
 }
 
 #[tokio::test]
-async fn ownership_remarks_reload_and_stop_arrive() {
+async fn guard_messages_reach_their_receivers() {
     let (mut channel, mut guard) = pair();
     let held: Ownership = [("web".parse().unwrap(), Holding::Held { epoch: 3, since_unix_ms: 5 })].into();
     let obstacles: Obstacles = [("db".parse().unwrap(), "no such device".to_owned())].into();
@@ -79,7 +79,7 @@ async fn ownership_remarks_reload_and_stop_arrive() {
 }
 
 #[tokio::test]
-async fn identity_and_speakers_arrive_in_the_order_of_telling_and_the_key_is_not_shown() {
+async fn requests_arrive_in_order_with_key_redacted() {
     let (channel, mut guard) = pair();
     let key = Zeroizing::new(vec![77; 83]);
     channel.handle.hello(NodeId(1), "blue".to_owned(), TimingProfile::Lan, key.clone()).unwrap();
@@ -94,7 +94,7 @@ async fn identity_and_speakers_arrive_in_the_order_of_telling_and_the_key_is_not
 }
 
 #[tokio::test]
-async fn beats_come_by_themselves() {
+async fn heartbeats_are_sent_automatically() {
     let (_channel, mut guard) = pair();
     assert_eq!(frame::read_frame(&mut guard, MAX_FRAME_BYTES).await.unwrap(), Some(ToGuard::Beat));
 }

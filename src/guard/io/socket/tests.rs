@@ -1,4 +1,4 @@
-//! Guards on loopback that speak for real.
+//! Tests of lease sockets over loopback.
 
 use super::*;
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
 use std::{collections::BTreeSet, net::IpAddr, sync::Arc, time::Duration};
 use tokio::time::timeout;
 
-/// Longest that a test waits for a datagram on loopback.
+/// Timeout for a datagram on loopback.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 struct Guard {
@@ -42,7 +42,7 @@ impl Guard {
     }
 
     async fn hears(&mut self) -> Option<Incoming> {
-        timeout(PATIENCE, self.socket.receive()).await.expect("a datagram is on its way")
+        timeout(PATIENCE, self.socket.receive()).await.expect("a datagram is in flight")
     }
 }
 
@@ -60,7 +60,7 @@ fn hand_over(group: &str) -> LeaseMessage {
 }
 
 #[tokio::test]
-async fn a_guards_first_word_costs_one_round_trip_more_and_further_ones_none() {
+async fn only_first_message_needs_a_handshake() {
     let (mut a, mut b) = (Guard::new(1), Guard::new(2));
     let all = members(&[&a, &b]);
     a.socket.speakers(&keyring(7), &all);
@@ -72,14 +72,14 @@ async fn a_guards_first_word_costs_one_round_trip_more_and_further_ones_none() {
     let said = |incoming: Option<Incoming>| incoming.map(|said| (said.from, said.source, said.messages));
     let begun = BootClock.now();
     let first = b.hears().await.unwrap();
-    assert_eq!((first.stamp.heard_ns, first.session), (0, 1), "a has heard no reading");
+    assert_eq!((first.stamp.heard_ns, first.session), (0, 1), "a has no reading to echo");
     assert_eq!(said(Some(first.clone())), heard(&a, "one"));
     b.says(&a, hand_over("two"));
     let second = a.hears().await.unwrap();
     assert_eq!(second.stamp.heard_ns, first.stamp.read_ns);
     assert!(begun.since_boot().as_nanos() <= second.stamp.read_ns.into() && begun <= second.at);
     assert_eq!(said(Some(second)), heard(&b, "two"));
-    // The same speakers again, and another key, disturb nothing.
+    // Repeating the peers and rotating the key need no new handshake.
     let both = KeyRing { keys: [(KeyId(1), Secret::new([7; 32])), (KeyId(2), Secret::new([8; 32]))].into(), ..keyring(7) };
     a.socket.speakers(&both, &all);
     b.socket.speakers(&both, &all);
@@ -88,11 +88,11 @@ async fn a_guards_first_word_costs_one_round_trip_more_and_further_ones_none() {
     assert_eq!(said(b.hears().await), heard(&a, "three"));
     b.socket.speakers(&keyring(7), &members(&[&b]));
     a.says(&b, hand_over("four"));
-    assert_eq!(b.hears().await, None, "a is no member any more");
+    assert_eq!(b.hears().await, None, "a is no longer a member");
 }
 
 #[tokio::test]
-async fn before_it_knows_speakers_a_guard_neither_speaks_nor_hears() {
+async fn nothing_passes_before_peer_keys_are_set() {
     let (mut a, mut b) = (Guard::new(1), Guard::new(2));
     let all = members(&[&a, &b]);
     b.socket.speakers(&keyring(7), &all);
@@ -107,7 +107,7 @@ async fn before_it_knows_speakers_a_guard_neither_speaks_nor_hears() {
 }
 
 #[tokio::test]
-async fn a_reading_of_a_guards_earlier_start_is_not_told_to_its_next_one() {
+async fn previous_session_reading_is_not_echoed() {
     let (mut a, mut b) = (Guard::new(1), Guard::new(2));
     let all = members(&[&a, &b]);
     a.socket.speakers(&keyring(7), &all);
@@ -126,7 +126,7 @@ async fn a_reading_of_a_guards_earlier_start_is_not_told_to_its_next_one() {
     assert_eq!(b.hears().await.map(|said| said.stamp.heard_ns), Some(0));
 }
 
-/// As long as each can be, for a group with the longest name and these addresses.
+/// One message of each kind at its maximum size, for these addresses.
 fn longest_messages(addresses: &BTreeSet<IpAddr>) -> Vec<LeaseMessage> {
     let group = || "g".repeat(63).parse().unwrap();
     let (round, life, epoch, node, ttl) = (u64::MAX, u64::MAX, u64::MAX, NodeId(u64::MAX), Duration::from_nanos(u64::MAX));
@@ -160,8 +160,8 @@ fn longest_messages(addresses: &BTreeSet<IpAddr>) -> Vec<LeaseMessage> {
 }
 
 #[test]
-fn every_message_about_the_largest_group_fits_a_datagram() {
-    // Four addresses of each of 16 networks that have nothing in common.
+fn largest_messages_fit_a_datagram() {
+    // Four addresses in each of 16 networks with no common prefix.
     let address = |n: u16| {
         let host = 0x0101 * (n + 1);
         IpAddr::from([0x1000 * (n % 16) + 0x0800, 0xdb8, host, host, host, host, host, host])

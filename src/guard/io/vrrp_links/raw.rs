@@ -1,4 +1,4 @@
-//! Raw sockets of VRRP's protocol on one interface: one that hears, and one that speaks from one of its addresses.
+//! Raw VRRP sockets on one interface: a listener, and a sender per source address.
 
 use crate::{
     clock::{BootClock, BootInstant, Clock},
@@ -21,18 +21,18 @@ use tokio::{
     sync::Notify,
 };
 
-/// The longest message has 255 IPv6 addresses; with IPv4 there is a header of 60 bytes at most.
+/// Fits a message with 255 IPv6 addresses, or an IPv4 message with a 60-byte header.
 const MOST_BYTES: usize = 4200;
-/// DSCP CS6, network control, as other routers mark it.
+/// DSCP CS6 (network control), as other routers use.
 const TRAFFIC_CLASS: u32 = 0xc0;
-/// No router may have forwarded it (RFC 9568 §5.1.1.3).
+/// Lets receivers verify that the packet was not routed (RFC 9568 §5.1.1.3).
 const HOP_LIMIT: u32 = 255;
-/// A thread that joins or closes needs little.
+/// Stack of the short-lived join and close threads.
 const STACK_BYTES: usize = 256 << 10;
-/// Where the kernel has refused the multicast group, it is asked again after so long.
+/// Retry interval after a failed multicast join.
 const JOIN_AGAIN: Duration = Duration::from_secs(1);
 
-/// What came in.
+/// A received packet.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Packet {
     pub source: IpAddr,
@@ -42,14 +42,14 @@ pub(super) struct Packet {
     pub payload: Vec<u8>,
 }
 
-/// A socket that is a member of a multicast group. Joining and leaving wait for the kernel's `rtnl_lock`, so that threads of their own do both
-/// (`ip_mc_drop_socket` in net/ipv4/igmp.c).
+/// A socket in a multicast group. Joining and leaving take `rtnl_lock` (`ip_mc_drop_socket` in
+/// net/ipv4/igmp.c), so both run on their own threads.
 #[derive(Debug)]
 struct Member(Option<Socket>);
 
 impl Member {
     fn socket(&self) -> &Socket {
-        self.0.as_ref().expect("it is taken when this is dropped")
+        self.0.as_ref().expect("taken only on drop")
     }
 }
 
@@ -62,23 +62,23 @@ impl AsRawFd for Member {
 impl Drop for Member {
     fn drop(&mut self) {
         let socket = self.0.take();
-        // Where there is no thread to be had, it is closed here.
+        // If no thread can be spawned, the socket is closed here.
         let _ = thread::Builder::new().name("close-vrrp".to_owned()).stack_size(STACK_BYTES).spawn(move || drop(socket));
     }
 }
 
-/// Hears the advertisements of an interface.
+/// Receives the advertisements on an interface.
 #[derive(Debug)]
 pub(super) struct RawEar {
     socket: AsyncFd<Member>,
     is_ipv4: bool,
-    /// Whether it has become a member of the multicast group, once the kernel has answered.
+    /// The result of the multicast join, once known.
     is_member: Arc<OnceLock<bool>>,
     opened: BootInstant,
 }
 
 impl RawEar {
-    /// `joined` is notified when the kernel has made it a member of the multicast group, or has refused to.
+    /// `joined` is notified when the multicast join succeeds or fails.
     pub(super) fn open(interface: &str, is_ipv4: bool, joined: Arc<Notify>) -> io::Result<Self> {
         let index = interface_index(interface).map_err(io::Error::other)?;
         let socket = raw_socket(interface, is_ipv4)?;
@@ -95,22 +95,21 @@ impl RawEar {
                 joining.join_multicast_v6(&MULTICAST_V6, index)
             };
             if let Err(error) = &answered {
-                tracing::error!(interface, %error, "cannot join the multicast group of vrrp: other routers are not heard, so that this node takes no part");
+                tracing::error!(interface, %error, "cannot join the VRRP multicast group; this node does not take part in VRRP on the interface");
             }
             answer.get_or_init(|| answered.is_ok());
             joined.notify_one();
         })?;
-        // SAFETY: the socket stays open, and is not replaced by another, as long as it is registered.
+        // SAFETY: the socket stays open and is not replaced while it is registered.
         let socket = unsafe { AsyncFd::register_with_interest(Member(Some(socket)), Interest::READABLE) }?;
         Ok(Self { socket, is_ipv4, is_member, opened: BootClock.now() })
     }
 
-    /// Whether it is to be opened anew.
+    /// Returns true if the socket should be reopened.
     pub(super) fn has_failed(&self, now: BootInstant) -> bool {
         self.is_member.get() == Some(&false) && now >= self.opened + JOIN_AGAIN
     }
 
-    /// Whether other routers are heard by now.
     pub(super) fn has_joined(&self) -> bool {
         self.is_member.get() == Some(&true)
     }
@@ -119,23 +118,24 @@ impl RawEar {
         self.socket.poll_read_ready(context).is_ready()
     }
 
-    /// The next packet, whether tokio has heard of it or not: before a deadline, all that has come in counts. `None`: it is cut.
+    /// Reads the next packet regardless of tokio's readiness, because everything received before a
+    /// deadline must count. `None` for a truncated packet.
     pub(super) fn next(&self) -> io::Result<Option<Packet>> {
         let socket = self.socket.get_ref().socket();
         let packet = if self.is_ipv4 { receive_v4(socket) } else { receive_v6(socket) };
         if matches!(&packet, Err(error) if error.kind() == io::ErrorKind::WouldBlock) {
-            // What comes from now on wakes the loop again.
+            // Clear readiness, so that the next packet wakes the loop.
             let _ = self.socket.try_io(Interest::READABLE, |_| Err::<(), _>(io::ErrorKind::WouldBlock.into()));
         }
         packet
     }
 }
 
-/// Speaks from one address of an interface.
+/// Sends from one address of an interface.
 #[derive(Debug)]
 pub(super) struct RawVoice {
     socket: Socket,
-    /// Of the interface, which a link-local address needs.
+    /// The interface index, needed for link-local addresses.
     scope: u32,
 }
 
@@ -143,7 +143,7 @@ impl RawVoice {
     pub(super) fn open(interface: &str, source: IpAddr) -> io::Result<Self> {
         let scope = interface_index(interface).map_err(io::Error::other)?;
         let socket = raw_socket(interface, source.is_ipv4())?;
-        // It hears nothing: BPF_RET, and no byte of it.
+        // Drop all incoming packets: BPF_RET with length 0.
         socket.attach_filter(&[SockFilter::new(0x06, 0, 0, 0)])?;
         match source {
             IpAddr::V4(_) => {
@@ -164,7 +164,7 @@ impl RawVoice {
         Ok(Self { socket, scope })
     }
 
-    /// A full queue is a lost packet.
+    /// Treats a full queue as a lost packet.
     pub(super) fn send(&self, message: &[u8], to: IpAddr) -> io::Result<()> {
         match self.socket.send_to(message, &on_link(to, self.scope)) {
             Err(error) if error.kind() != io::ErrorKind::WouldBlock => Err(error),
@@ -180,7 +180,7 @@ fn on_link(address: IpAddr, scope: u32) -> SockAddr {
     }
 }
 
-/// One that has to do with this interface alone.
+/// Opens a raw socket bound to the interface.
 fn raw_socket(interface: &str, is_ipv4: bool) -> io::Result<Socket> {
     let domain = if is_ipv4 { Domain::IPV4 } else { Domain::IPV6 };
     let socket = Socket::new(domain, Type::RAW.nonblocking().cloexec(), Some(Protocol::from(i32::from(PROTOCOL))))?;
@@ -188,14 +188,14 @@ fn raw_socket(interface: &str, is_ipv4: bool) -> io::Result<Socket> {
     Ok(socket)
 }
 
-/// raw(7) gives the IP header, too.
+/// IPv4 raw sockets include the IP header (raw(7)).
 fn receive_v4(mut socket: &Socket) -> io::Result<Option<Packet>> {
     let mut bytes = [0; MOST_BYTES];
     let read = socket.read(&mut bytes)?;
     Ok(of_ipv4(&bytes[..read]))
 }
 
-/// An IPv4 packet, as far as it is whole (RFC 791 §3.1).
+/// Parses an IPv4 packet (RFC 791 §3.1). `None` if the header is truncated.
 fn of_ipv4(bytes: &[u8]) -> Option<Packet> {
     let header = bytes.first_chunk::<20>()?;
     let address = |at: usize| IpAddr::from(Ipv4Addr::new(header[at], header[at + 1], header[at + 2], header[at + 3]));
@@ -203,10 +203,10 @@ fn of_ipv4(bytes: &[u8]) -> Option<Packet> {
     Some(Packet { source: address(12), destination: address(16), hop_limit: header[8], payload })
 }
 
-/// Has the kernel tell to which address a packet was sent (ipv6(7)).
+/// Enables `IPV6_RECVPKTINFO`, which reports each packet's destination (ipv6(7)).
 fn receive_destination(socket: &Socket) -> io::Result<()> {
     let on: libc::c_int = 1;
-    let length = libc::socklen_t::try_from(size_of_val(&on)).expect("it has four bytes");
+    let length = libc::socklen_t::try_from(size_of_val(&on)).expect("an int has four bytes");
     // SAFETY: the pointer is to a live local of that length, which the call only reads.
     match unsafe {
         libc::setsockopt(socket.as_raw_fd(), libc::IPPROTO_IPV6, libc::IPV6_RECVPKTINFO, (&raw const on).cast(), length)
@@ -216,25 +216,26 @@ fn receive_destination(socket: &Socket) -> io::Result<()> {
     }
 }
 
-/// The kernel tells of the IPv6 header what it was asked for, beside the payload.
+/// IPv6 header fields arrive as control messages.
 fn receive_v6(socket: &Socket) -> io::Result<Option<Packet>> {
     let mut bytes = [0_u8; MOST_BYTES];
-    // Aligned as the kernel's headers need it, with room for more than was asked for.
+    // Aligned for `cmsghdr`, with room to spare.
     let mut beside = [0_u64; 32];
     let mut part = libc::iovec { iov_base: bytes.as_mut_ptr().cast(), iov_len: bytes.len() };
-    // SAFETY: both are plain numbers and pointers, so all zeros is a value of them.
+    // SAFETY: both contain only integers and pointers, so all zeros is valid.
     let (mut from, mut message) = unsafe { (mem::zeroed::<libc::sockaddr_in6>(), mem::zeroed::<libc::msghdr>()) };
     message.msg_name = (&raw mut from).cast();
-    message.msg_namelen = libc::socklen_t::try_from(size_of_val(&from)).expect("it has 28 bytes");
+    message.msg_namelen = libc::socklen_t::try_from(size_of_val(&from)).expect("a sockaddr_in6 has 28 bytes");
     message.msg_iov = &raw mut part;
     message.msg_iovlen = 1;
     message.msg_control = beside.as_mut_ptr().cast();
     message.msg_controllen = size_of_val(&beside);
-    // SAFETY: all pointers in `message` are to live locals of the lengths that it names.
+    // SAFETY: all pointers in `message` are to live locals of the stated lengths.
     let read = unsafe { libc::recvmsg(socket.as_raw_fd(), &raw mut message, 0) };
     let read = usize::try_from(read).map_err(|_| io::Error::last_os_error())?;
     let (mut destination, mut hop_limit) = (None, None);
-    // SAFETY: the kernel has written whole headers into `beside`, and the macros of cmsg(3) stay within what it has written.
+    // SAFETY: the kernel wrote whole headers into `control`, and the cmsg(3) macros stay within
+    // them.
     unsafe {
         let mut next = libc::CMSG_FIRSTHDR(&raw const message);
         while let Some(header) = next.as_ref() {
@@ -262,12 +263,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_ipv4_packet_is_told_apart_from_its_header_whatever_options_that_has() {
+    fn ipv4_header_with_options_is_parsed() {
         let mut bytes = vec![0x46, 0xc0, 0, 36, 0, 0, 0, 0, 255, 112, 0, 0, 10, 0, 0, 12, 224, 0, 0, 18, 0x94, 4, 0, 0];
         bytes.extend([0x31, 51]);
         let (source, destination) = ("10.0.0.12".parse().unwrap(), "224.0.0.18".parse().unwrap());
         assert_eq!(of_ipv4(&bytes), Some(Packet { source, destination, hop_limit: 255, payload: vec![0x31, 51] }));
         assert_eq!(of_ipv4(&bytes[..19]), None);
-        assert_eq!(of_ipv4(&bytes[..23]), None, "its options are cut");
+        assert_eq!(of_ipv4(&bytes[..23]), None, "truncated options");
     }
 }

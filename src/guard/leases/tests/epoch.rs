@@ -1,4 +1,4 @@
-//! The epoch across changes of the holder.
+//! Tests of the epoch across changes of holder.
 
 use super::*;
 

@@ -1,9 +1,9 @@
-//! Tests of a group that is held by fallback, as the guard does it: what becomes of the address, and of its lease.
+//! Tests of fallback mode in the guard: addresses, announcements and the return to a lease.
 
 use super::*;
 use crate::guard::{effect::HeldBy, group_state::FallbackStanding};
 
-/// D1 has lost the other two, D2 takes no part, and the rules say fallback.
+/// D1 is cut off from the other two, D2 is not ready, and fallback is enabled.
 fn alone() -> World {
     alone_with("192.0.2.10")
 }
@@ -32,7 +32,7 @@ fn holding(world: &mut World) -> Holding {
 }
 
 #[test]
-fn it_lets_go_of_the_lease_and_takes_the_vip_again_by_fallback_for_a_ttl_at_a_time() {
+fn lost_lease_is_followed_by_fallback_hold() {
     let mut world = alone();
     world.run_ms(400);
     assert_eq!((world.holders(), holding(&mut world)), (vec![], Holding::NotHeld));
@@ -55,7 +55,7 @@ fn it_lets_go_of_the_lease_and_takes_the_vip_again_by_fallback_for_a_ttl_at_a_ti
 }
 
 #[test]
-fn the_lease_that_is_won_when_a_majority_is_back_takes_nothing_off_and_announces_once_more() {
+fn regained_lease_keeps_vip_and_announces() {
     let mut world = alone();
     world.run_ms(3000);
     world.node(D1).log.clear();
@@ -67,24 +67,24 @@ fn the_lease_that_is_won_when_a_majority_is_back_takes_nothing_off_and_announces
     assert!(log.iter().any(|act| matches!(act, Effect::Install { fresh: false, by: HeldBy::Lease, epoch: 2, .. })), "{log:?}");
     assert!(log.iter().any(|act| matches!(act, Effect::Announce { .. })));
     assert_eq!(world.node(D1).leases.fallbacks(), BTreeMap::new());
-    // From then on it is a lease like any other.
+    // From here on it is an ordinary lease.
     cut(&mut world, true);
     world.run_ms(310);
     assert_eq!(world.holders(), []);
 }
 
 #[test]
-fn a_machine_that_says_by_arp_that_it_has_the_vip_is_left_with_it() {
+fn arp_claim_ends_fallback_hold() {
     let mut world = alone();
     world.run_ms(3000);
     world.event(D1, LeaseEvent::Seen(web(), ArpSeen::Claim));
     assert_eq!((world.holders(), holding(&mut world)), (vec![], Holding::NotHeld));
-    let removed = |act: &Effect| matches!(act, Effect::Remove { why: "another machine has the vip", .. });
+    let removed = |act: &Effect| matches!(act, Effect::Remove { why: "another host answers for the VIP", .. });
     assert!(world.node(D1).log.iter().any(removed));
 }
 
 #[test]
-fn a_group_of_ipv6_alone_is_looked_for_as_others_are() {
+fn ipv6_only_group_is_probed() {
     let mut world = alone_with("2001:db8::10");
     world.run_ms(3000);
     let vips = BTreeMap::from([("2001:db8::10".parse().unwrap(), web())]);
@@ -95,7 +95,7 @@ fn a_group_of_ipv6_alone_is_looked_for_as_others_are() {
 }
 
 #[test]
-fn a_guard_that_ends_lets_go_of_what_it_holds_by_fallback_and_is_not_done_before() {
+fn retire_waits_for_fallback_removal() {
     let mut world = alone();
     world.run_ms(3000);
     world.node(D1).stubborn = true;
@@ -110,7 +110,7 @@ fn a_guard_that_ends_lets_go_of_what_it_holds_by_fallback_and_is_not_done_before
 }
 
 #[test]
-fn nobody_holds_what_is_to_be_released() {
+fn release_policy_disables_fallback() {
     let mut world = alone();
     world.event(D1, LeaseEvent::Groups(vec![order(&["192.0.2.10"])]));
     world.run_ms(5000);
@@ -119,5 +119,5 @@ fn nobody_holds_what_is_to_be_released() {
     other.run_ms(3000);
     assert_eq!(other.holders(), [D1]);
     other.event(D1, LeaseEvent::Groups(vec![order(&["192.0.2.10"])]));
-    assert_eq!(other.holders(), [], "nor goes on with it");
+    assert_eq!(other.holders(), [], "an existing fallback hold ends too");
 }

@@ -1,4 +1,4 @@
-//! Tests of addresses that go from one group to another.
+//! Tests of addresses that move between groups.
 
 use super::*;
 
@@ -8,7 +8,7 @@ fn named(name: &str, vips: &[&str], candidates: &[NodeId]) -> GroupOrder {
     order
 }
 
-/// A cluster whose group `web` is held by the first director, with these addresses.
+/// A cluster in which D1 holds the group `web` with these addresses.
 fn holding(vips: &[&str]) -> World {
     let mut world = World::new(&[D1, D2, WITNESS]);
     for id in [D1, D2, WITNESS] {
@@ -20,7 +20,7 @@ fn holding(vips: &[&str]) -> World {
     world
 }
 
-/// Each node hears of these groups, `pause` after the one before.
+/// Sends the groups to each node in turn, `pause` ms apart.
 fn hear(world: &mut World, nodes: [NodeId; 3], groups: &[GroupOrder], pause: u64) {
     for id in nodes {
         world.event(id, LeaseEvent::Groups(groups.to_vec()));
@@ -38,7 +38,7 @@ fn taken_off(world: &mut World, id: NodeId) -> BTreeSet<Placement> {
 }
 
 #[test]
-fn a_group_that_is_renamed_stays_where_it_is_whoever_hears_of_it_first() {
+fn rename_moves_nothing_in_any_update_order() {
     for nodes in [[D1, D2, WITNESS], [D2, WITNESS, D1], [WITNESS, D2, D1]] {
         for pause in [0, 30, 400] {
             let mut world = holding(&["192.0.2.10", "192.0.2.11"]);
@@ -47,13 +47,13 @@ fn a_group_that_is_renamed_stays_where_it_is_whoever_hears_of_it_first() {
             assert_eq!(taken_off(&mut world, D1), BTreeSet::new(), "{nodes:?} {pause}");
             let held = world.node(D1).leases.ownership();
             assert!(matches!(held[&"www".parse().unwrap()], Holding::Held { .. }), "{held:?}");
-            assert_eq!((held.len(), world.node(D1).leases.states().count()), (1, 1), "the former group is gone");
+            assert_eq!((held.len(), world.node(D1).leases.states().count()), (1, 1), "the old group is gone");
         }
     }
 }
 
 #[test]
-fn a_split_moves_nothing_and_each_part_can_be_let_go_alone() {
+fn split_moves_nothing_and_parts_are_independent() {
     let mut world = holding(&["192.0.2.10", "192.0.2.11"]);
     let parts = [named("web", &["192.0.2.10"], &[D1, D2]), named("shop", &["192.0.2.11"], &[D2, D1])];
     hear(&mut world, [D2, D1, WITNESS], &parts, 30);
@@ -65,7 +65,7 @@ fn a_split_moves_nothing_and_each_part_can_be_let_go_alone() {
 }
 
 #[test]
-fn an_address_whose_new_group_this_node_may_not_hold_is_with_another_within_some_messages() {
+fn address_moves_if_node_is_ineligible_for_target() {
     let mut world = holding(&["192.0.2.10"]);
     let groups = [named("shop", &["192.0.2.10"], &[D2])];
     hear(&mut world, [D2, WITNESS, D1], &groups, 100);
@@ -74,7 +74,7 @@ fn an_address_whose_new_group_this_node_may_not_hold_is_with_another_within_some
 }
 
 #[test]
-fn a_group_that_comes_to_another_nodes_has_its_address_within_some_messages() {
+fn merge_across_nodes_moves_address_quickly() {
     let mut world = World::new(&[D1, D2, WITNESS]);
     world.one_holder_only = false;
     let apart = [named("web", &["192.0.2.10"], &[D1, D2]), named("shop", &["192.0.2.11"], &[D2, D1])];
@@ -86,20 +86,20 @@ fn a_group_that_comes_to_another_nodes_has_its_address_within_some_messages() {
     while world.nodes[&D1].kernel.len() < 2 {
         world.run_ms(1);
         waited += 1;
-        assert!(world.nodes[&D1].kernel.is_disjoint(&world.nodes[&D2].kernel), "two have it");
+        assert!(world.nodes[&D1].kernel.is_disjoint(&world.nodes[&D2].kernel), "two nodes have the address");
     }
     assert!(world.nodes[&D2].kernel.is_empty());
-    assert_eq!(waited, 4, "it is told that the address is off, asks a little later, and is answered");
+    assert_eq!(waited, 4, "handover message, short pause, request and grant");
 }
 
 #[test]
-fn a_removal_that_the_kernel_refuses_leaves_the_address_under_the_lease() {
+fn failed_removal_keeps_address_leased() {
     let mut world = holding(&["192.0.2.10", "192.0.2.11"]);
     world.node(D1).stubborn = true;
     let parts = [named("web", &["192.0.2.10"], &[D1, D2]), named("shop", &["192.0.2.11"], &[D2])];
     hear(&mut world, [D1, D2, WITNESS], &parts, 10);
     world.run_ms(3000);
-    assert_eq!((world.holders(), world.node(D1).kernel.len()), (vec![D1], 2), "nobody else takes what is still there");
+    assert_eq!((world.holders(), world.node(D1).kernel.len()), (vec![D1], 2), "no other node takes an address that is still installed");
     world.node(D1).stubborn = false;
     world.one_holder_only = false;
     world.run_ms(500);

@@ -1,9 +1,9 @@
-//! Tests of what the kernel is told, and of what it says.
+//! Tests of kernel requests and their failures.
 
 use super::*;
 
 #[test]
-fn the_fence_hears_of_each_renewal_and_addresses_last_longer_only_before_the_kernel_would_take_them_off() {
+fn renewals_extend_fence_but_rarely_addresses() {
     let mut world = World::new(&[D1, D2, WITNESS]);
     world.run_ms(1000);
     world.node(D1).log.clear();
@@ -17,11 +17,11 @@ fn the_fence_hears_of_each_renewal_and_addresses_last_longer_only_before_the_ker
     let installed = log.iter().filter(|act| matches!(act, Effect::Install { .. }));
     let extended = log.iter().filter(|act| matches!(act, Effect::Extend { .. }));
     let counts = (renewals.count(), installed.count(), extended.count());
-    assert_eq!(counts, (133, 15, 133), "of a lease of 300 ms, in ten seconds");
+    assert_eq!(counts, (133, 15, 133), "a 300 ms lease over ten seconds");
 }
 
 #[test]
-fn what_the_kernel_would_not_take_is_told_until_it_takes_it_or_the_rules_change() {
+fn install_error_is_reported_until_resolved() {
     let mut world = World::new(&[D1, D2, WITNESS]);
     let refused: Obstacles = [(web(), "no permission".to_owned())].into();
     world.node(D1).refuses = true;
@@ -40,30 +40,30 @@ fn what_the_kernel_would_not_take_is_told_until_it_takes_it_or_the_rules_change(
 }
 
 #[test]
-fn the_lease_goes_on_while_the_kernel_keeps_a_refresh_waiting() {
+fn lease_survives_stalled_refresh() {
     let mut world = World::new(&[D1, D2, WITNESS]);
     world.run_ms(1000);
     world.node(D1).hangs = Some(KernelQueue::default());
     world.node(D1).log.clear();
-    // What the kernel has would be gone by itself otherwise.
+    // Keep the addresses from expiring during the stall.
     world.node(D1).lasts = Duration::MAX;
     world.run_ms(3000);
     let is_held = |world: &mut World| matches!(world.node(D1).leases.ownership()[&web()], Holding::Held { .. });
     assert!(is_held(&mut world));
     let asked = world.node(D1).log.iter().filter(|act| matches!(act, Effect::Install { .. })).count();
-    assert_eq!(asked, 1, "the next one waits for the answer");
+    assert_eq!(asked, 1, "the next request waits for this one");
     world.kernel_goes_on(D1);
     world.run_ms(1000);
     assert!(is_held(&mut world) && world.holders() == [D1]);
 }
 
 #[test]
-fn what_the_kernel_has_not_put_on_within_a_lease_goes_to_another_director_and_is_not_put_on_later() {
+fn stalled_install_fails_over_and_is_cancelled() {
     let mut world = World::new(&[D1, D2, WITNESS]);
     world.node(D1).hangs = Some(KernelQueue::default());
     world.run_ms(1500);
     assert_eq!(world.holders(), [D2]);
-    assert_eq!(world.node(D1).leases.obstacles().len(), 1, "it is said why");
+    assert_eq!(world.node(D1).leases.obstacles().len(), 1, "the reason is reported");
     world.kernel_goes_on(D1);
     assert_eq!(world.holders(), [D2]);
     world.run_ms(1000);
@@ -73,7 +73,7 @@ fn what_the_kernel_has_not_put_on_within_a_lease_goes_to_another_director_and_is
 }
 
 #[test]
-fn a_route_that_the_rules_get_is_asked_for_at_once_and_moves_no_address() {
+fn new_route_is_installed_without_moving_addresses() {
     let mut world = World::new(&[D1, D2, WITNESS]);
     world.run_ms(1000);
     world.node(D1).log.clear();
@@ -88,11 +88,11 @@ fn a_route_that_the_rules_get_is_asked_for_at_once_and_moves_no_address() {
         _ => None,
     };
     assert_eq!(world.node(D1).log.iter().find_map(asked), Some((1, 0)));
-    assert!(!world.node(D2).log.iter().any(|act| asked(act).is_some()), "it has no address there");
+    assert!(!world.node(D2).log.iter().any(|act| asked(act).is_some()), "the standby installs nothing");
 }
 
 #[test]
-fn a_renewal_says_what_should_be_there_and_what_is_new_should_not() {
+fn refresh_lists_expected_addresses_as_kept() {
     let mut world = World::new(&[D1, D2, WITNESS]);
     world.run_ms(1000);
     let kept = |world: &mut World| {
@@ -101,9 +101,9 @@ fn a_renewal_says_what_should_be_there_and_what_is_new_should_not() {
     };
     let (old, both) = ([place("192.0.2.10")].into(), ["192.0.2.10", "192.0.2.11"].map(place).into());
     let seen = kept(&mut world);
-    assert_eq!((seen[0].len(), &seen[1]), (0, &old), "taken, then renewed");
+    assert_eq!((seen[0].len(), &seen[1]), (0, &old), "installed, then refreshed");
     world.event(D1, LeaseEvent::Groups(vec![order(&["192.0.2.10", "192.0.2.11"])]));
     world.run_ms(1000);
     let seen = kept(&mut world);
-    assert_eq!((&seen[0], &seen[1]), (&old, &both), "the new one is put on, then renewed");
+    assert_eq!((&seen[0], &seen[1]), (&old, &both), "the new address is installed, then refreshed");
 }

@@ -1,8 +1,8 @@
-//! Tests of groups that are handed over: the fence is closed first, the addresses go later.
+//! Tests of graceful handover: the fence closes first, and the addresses are removed later.
 
 use super::*;
 
-/// D1 has held the VIP for a while, and IPVS forwards what comes for it.
+/// D1 has held the VIP for a while, and IPVS forwards its packets.
 fn forwarding() -> World {
     let mut world = World::new(&[D1, D2, WITNESS]);
     for id in [D1, D2, WITNESS] {
@@ -14,7 +14,7 @@ fn forwarding() -> World {
     world
 }
 
-/// What D1 has done about the VIP since.
+/// D1's VIP operations since then.
 fn done(world: &mut World) -> Vec<&'static str> {
     let word = |act: &Effect| match act {
         Effect::Close { .. } => Some("close"),
@@ -27,13 +27,13 @@ fn done(world: &mut World) -> Vec<&'static str> {
 }
 
 #[test]
-fn it_is_released_as_soon_as_the_fence_is_closed_and_taken_off_when_the_successor_is_known() {
+fn handover_closes_releases_then_removes() {
     let mut world = forwarding();
     world.event(D1, LeaseEvent::RetireAll);
     assert_eq!(done(&mut world), ["close", "release"]);
     assert_eq!(world.node(D1).leases.ownership()[&web()], Holding::NotHeld);
     let claims = world.node(D1).leases.claims();
-    assert_eq!((claims.ours, claims.held.len()), ([place("192.0.2.10")].into(), 0), "what stays is no stranger's");
+    assert_eq!((claims.ours, claims.held.len()), ([place("192.0.2.10")].into(), 0), "a lingering address is not unexpected");
     world.run_ms(10);
     assert_eq!(world.holders(), [D2]);
     assert!(!world.node(D1).leases.all_retired());
@@ -43,7 +43,7 @@ fn it_is_released_as_soon_as_the_fence_is_closed_and_taken_off_when_the_successo
 }
 
 #[test]
-fn without_a_fence_it_is_taken_off_first() {
+fn without_fence_removal_precedes_release() {
     let mut world = forwarding();
     world.node(D1).refuses = true;
     world.event(D1, LeaseEvent::RetireAll);
@@ -53,7 +53,7 @@ fn without_a_fence_it_is_taken_off_first() {
 }
 
 #[test]
-fn where_the_fence_is_lost_what_stays_goes_at_once() {
+fn lost_fence_ends_lingering() {
     let mut world = forwarding();
     world.event(D1, LeaseEvent::RetireAll);
     world.run_ms(5);
@@ -63,10 +63,10 @@ fn where_the_fence_is_lost_what_stays_goes_at_once() {
 }
 
 #[test]
-fn who_holds_it_again_takes_off_what_has_stayed_and_puts_it_on_anew() {
+fn regained_group_is_removed_and_reinstalled() {
     let mut world = forwarding();
     world.event(D1, LeaseEvent::Fitness([(web(), Fitness(300))].into()));
-    // D2 offers itself to the second question at the latest, with the next renewal.
+    // D2 offers by the second `Seek`, which goes out with the next renewal.
     world.run_ms(90);
     assert_eq!(world.holders(), [D2]);
     world.event(D1, LeaseEvent::Fitness(BTreeMap::new()));
@@ -78,7 +78,7 @@ fn who_holds_it_again_takes_off_what_has_stayed_and_puts_it_on_anew() {
 }
 
 #[test]
-fn who_holds_it_again_and_cannot_take_off_what_has_stayed_leaves_it_to_another() {
+fn regained_group_with_stalled_removal_fails_over() {
     let mut world = forwarding();
     world.event(D1, LeaseEvent::Fitness([(web(), Fitness(300))].into()));
     world.run_ms(90);
@@ -87,15 +87,15 @@ fn who_holds_it_again_and_cannot_take_off_what_has_stayed_leaves_it_to_another()
     world.event(D1, LeaseEvent::Fitness(BTreeMap::new()));
     world.event(D2, LeaseEvent::RetireAll);
     world.run_ms(8);
-    assert_eq!(done(&mut world).last(), Some(&"remove"), "the kernel does not answer");
+    assert_eq!(done(&mut world).last(), Some(&"remove"), "the kernel is stalled");
     world.event(D2, LeaseEvent::Return);
     world.run_ms(1500);
     assert_eq!(world.holders(), [D2]);
-    assert_eq!(world.node(D1).leases.obstacles().len(), 1, "it is said why");
+    assert_eq!(world.node(D1).leases.obstacles().len(), 1, "the reason is reported");
 }
 
 #[test]
-fn while_the_fence_waits_the_vip_goes_before_the_lease_ends_and_a_late_fence_releases_nothing() {
+fn stalled_fence_falls_back_to_removal() {
     let mut world = forwarding();
     world.node(D1).hangs = Some(KernelQueue::default());
     world.event(D1, LeaseEvent::RetireAll);
@@ -108,11 +108,11 @@ fn while_the_fence_waits_the_vip_goes_before_the_lease_ends_and_a_late_fence_rel
     world.event(D1, LeaseEvent::Closed(web()));
     assert_eq!(done(&mut world), ["close", "remove"]);
     world.kernel_goes_on(D1);
-    assert_eq!(done(&mut world), ["close", "remove", "remove", "release", "close"], "the kernel does what has waited");
+    assert_eq!(done(&mut world), ["close", "remove", "remove", "release", "close"], "the kernel runs the queued requests");
 }
 
 #[test]
-fn a_group_that_leaves_the_rules_is_taken_off_first() {
+fn deleted_group_does_not_linger() {
     let mut world = forwarding();
     for id in [D1, D2, WITNESS] {
         world.event(id, LeaseEvent::Groups(vec![]));

@@ -1,4 +1,4 @@
-//! Tests of interfaces that cannot carry a VIP, and of VIPs that somebody else has taken off.
+//! Tests of unusable interfaces, wrong clocks and VIPs that another program removed.
 
 use super::*;
 use crate::guard::clock_rates::OwnClock;
@@ -8,13 +8,13 @@ fn barred() -> LeaseEvent {
 }
 
 #[test]
-fn a_holder_whose_link_is_lost_lets_go_at_once_and_the_other_takes_over_within_the_steps_of_a_hand_over() {
+fn link_loss_hands_over_immediately() {
     let mut world = World::new(&[D1, D2, WITNESS]);
     world.run_ms(1000);
     assert_eq!(world.holders(), [D1]);
     world.event(D1, barred());
     assert_eq!(world.holders(), []);
-    let removed = |act: &Effect| matches!(act, Effect::Remove { why: "its interface cannot carry it", epoch: Some(1), .. });
+    let removed = |act: &Effect| matches!(act, Effect::Remove { why: "its interface is unusable", epoch: Some(1), .. });
     assert!(world.node(D1).log.iter().any(removed), "{:?}", world.node(D1).log.last());
     world.run_ms(20);
     assert_eq!(world.holders(), [D2]);
@@ -23,7 +23,7 @@ fn a_holder_whose_link_is_lost_lets_go_at_once_and_the_other_takes_over_within_t
 }
 
 #[test]
-fn a_director_whose_link_is_down_takes_nothing_until_it_is_up() {
+fn director_with_link_down_holds_nothing() {
     let mut world = World::new(&[D1, D2, WITNESS]);
     world.event(D1, barred());
     world.event(D2, barred());
@@ -35,11 +35,11 @@ fn a_director_whose_link_is_down_takes_nothing_until_it_is_up() {
     assert_eq!((world.holders(), world.node(D2).leases.obstacles()), (vec![D2], Obstacles::new()));
     world.event(D1, LeaseEvent::Links(Obstacles::new()));
     world.run_ms(1000);
-    assert_eq!(world.holders(), [D2], "it is a candidate again, and takes nothing that is held");
+    assert_eq!(world.holders(), [D2], "eligible again, but does not preempt");
 }
 
 #[test]
-fn a_group_that_the_rules_name_later_is_barred_from_its_beginning() {
+fn new_group_is_blocked_from_the_start() {
     let mut world = World::new(&[D1, D2, WITNESS]);
     for id in [D1, D2] {
         world.event(id, LeaseEvent::Groups(Vec::new()));
@@ -51,7 +51,7 @@ fn a_group_that_the_rules_name_later_is_barred_from_its_beginning() {
 }
 
 #[test]
-fn what_somebody_else_has_taken_off_is_put_on_for_the_rest_of_the_lease_and_announced_again() {
+fn removed_vip_is_restored_and_announced() {
     let mut world = World::new(&[D1, D2, WITNESS]);
     world.run_ms(20_000);
     let (announced, acts) = (world.node(D1).announced, world.node(D1).log.len());
@@ -68,14 +68,14 @@ fn what_somebody_else_has_taken_off_is_put_on_for_the_rest_of_the_lease_and_anno
 }
 
 #[test]
-fn who_does_not_hold_puts_nothing_back_and_nor_does_who_held_until_a_moment_ago() {
+fn only_current_holder_restores() {
     let mut world = World::new(&[D1, D2, WITNESS]);
     world.run_ms(1000);
     let acts = world.node(D2).log.len();
     world.event(D2, LeaseEvent::Disturbed(web()));
     assert_eq!((world.node(D2).log.len(), world.holders()), (acts, vec![D1]));
     world.node(D1).cut = true;
-    // Its guard is late: the lease is over, and nobody has looked.
+    // The guard is late: the lease has expired without a tick.
     world.now += Duration::from_secs(1);
     world.event(D1, LeaseEvent::Disturbed(web()));
     assert_eq!(world.holders(), []);
@@ -84,13 +84,13 @@ fn who_does_not_hold_puts_nothing_back_and_nor_does_who_held_until_a_moment_ago(
 }
 
 #[test]
-fn a_holder_whose_clock_is_wrong_hands_over_and_takes_nothing_until_it_is_good() {
+fn wrong_clock_hands_over_until_corrected() {
     let mut world = World::new(&[D1, D2, WITNESS]);
     world.run_ms(1000);
     assert_eq!(world.holders(), [D1]);
     let clock = OwnClock::Slow { ppm: 31_000 };
     world.event(D1, LeaseEvent::Clock(clock));
-    let why = "the clock of this node runs at another rate than others'";
+    let why = "this node's clock rate differs from the voters'";
     let removed = |act: &Effect| matches!(act, Effect::Remove { why: reason, epoch: Some(1), .. } if *reason == why);
     assert!(world.node(D1).log.iter().any(removed), "{:?}", world.node(D1).log.last());
     world.run_ms(20);
@@ -105,9 +105,9 @@ fn a_holder_whose_clock_is_wrong_hands_over_and_takes_nothing_until_it_is_good()
 }
 
 #[test]
-fn a_voter_whose_clock_is_fast_grants_nothing_and_one_whose_clock_is_slow_grants() {
+fn fast_voter_refuses_and_slow_voter_grants() {
     for (clock, grants) in [(OwnClock::Fast { ppm: 31_000 }, false), (OwnClock::Slow { ppm: 31_000 }, true)] {
-        // With two voters both are needed.
+        // With two voters, both are needed.
         let mut world = World::new(&[D1, WITNESS]);
         world.event(WITNESS, LeaseEvent::Clock(clock));
         world.run_ms(2000);

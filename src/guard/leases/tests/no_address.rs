@@ -1,4 +1,4 @@
-//! A group without an address: one director has its lease, and nothing of it is in any kernel.
+//! Tests of groups without addresses, which have a lease but no kernel state.
 
 use super::*;
 
@@ -9,7 +9,7 @@ fn holders(world: &World) -> Vec<NodeId> {
     world.nodes.iter().filter(|(_, node)| holds(node)).map(|(id, _)| *id).collect()
 }
 
-/// Never has more than one node the group.
+/// Runs while asserting that there is at most one holder.
 fn run(world: &mut World, millis: u64) {
     for _ in 0..millis {
         world.run_ms(1);
@@ -22,7 +22,7 @@ fn rules_are(world: &mut World, vips: &[&str]) {
 }
 
 #[test]
-fn one_director_has_it_whatever_is_cut_and_hands_it_over() {
+fn addressless_group_has_at_most_one_holder() {
     let mut world = World::new(&ALL);
     rules_are(&mut world, &[]);
     run(&mut world, 1500);
@@ -40,11 +40,11 @@ fn one_director_has_it_whatever_is_cut_and_hands_it_over() {
     world.node(other).cut = true;
     world.node(WITNESS).cut = true;
     run(&mut world, 5000);
-    assert_eq!(holders(&world), [], "without a majority nobody could see whether another one has it");
+    assert_eq!(holders(&world), [], "no fallback: there is no address to probe for");
 }
 
 #[test]
-fn a_group_may_lose_its_addresses_and_get_others_by_the_rules() {
+fn group_can_lose_and_gain_addresses() {
     let mut world = World::new(&ALL);
     run(&mut world, 1000);
     assert_eq!((holders(&world), world.holders()), (vec![D1], vec![D1]));
@@ -58,7 +58,7 @@ fn a_group_may_lose_its_addresses_and_get_others_by_the_rules() {
 }
 
 #[test]
-fn the_addresses_that_it_loses_stay_where_they_are_if_another_group_gets_them() {
+fn lost_addresses_stay_if_another_group_gets_them() {
     let mut world = World::new(&ALL);
     run(&mut world, 1000);
     world.node(D1).log.clear();

@@ -1,4 +1,4 @@
-//! Tests of a group that is held by VRRP, as the guard does it: two directors that hear each other's advertisements.
+//! Tests of VRRP groups in the guard, with two directors that exchange advertisements.
 
 use super::*;
 use crate::model::Problem;
@@ -15,7 +15,7 @@ fn source(node: NodeId) -> IpAddr {
     address(node).ip()
 }
 
-/// Whom the group belongs to, with the priority of that node.
+/// A VRRP group in which this node has the given priority.
 fn by_vrrp(well: u8) -> GroupOrder {
     let mut order = order(&["192.0.2.10"]);
     order.group.vrrp = Some(VrrpInstance::new(51));
@@ -26,10 +26,10 @@ fn ears() -> LeaseEvent {
     LeaseEvent::VrrpEars([("eth0".to_owned(), true)].into())
 }
 
-/// D1 has the priority 200, D2 100; the rules have just said that the group is held by VRRP.
+/// A freshly configured VRRP group. D1 has priority 200 and D2 has 100.
 fn world() -> World {
     let mut world = World::new(&[D1, D2, WITNESS]);
-    // The better one sends before the other one has heard it.
+    // The preempting router installs before the other receives its advertisement.
     world.one_holder_only = false;
     for (node, priority) in [(D1, 200), (D2, 100)] {
         world.event(node, LeaseEvent::VrrpSources([(web(), source(node))].into()));
@@ -39,7 +39,7 @@ fn world() -> World {
     world
 }
 
-/// The same, signed by a key that is `byte` 32 times.
+/// Like `by_vrrp`, signed with a key of 32 times `byte`.
 fn signed_by(byte: u8, well: u8) -> GroupOrder {
     let keys = [(1, VrrpKey::new(vec![byte; 32]).unwrap())].into();
     let hmac = VrrpHmac { keys, active_key: 1, mode: VrrpHmacMode::Enforce, time_window: Some(Duration::from_secs(5)) };
@@ -48,7 +48,7 @@ fn signed_by(byte: u8, well: u8) -> GroupOrder {
     order
 }
 
-/// As [`World::run_ms`], with advertisements, which take a millisecond.
+/// Like [`World::run_ms`], but also delivers advertisements, which take a millisecond.
 fn run(world: &mut World, millis: u64) {
     for _ in 0..millis {
         let before = [D1, D2].map(|node| world.nodes[&node].log.len());
@@ -83,7 +83,7 @@ fn advertised(world: &World, node: NodeId) -> Vec<u8> {
 }
 
 #[test]
-fn the_director_of_the_highest_priority_is_master_and_the_other_one_hears_it() {
+fn highest_priority_becomes_master() {
     let mut world = world();
     run(&mut world, 3200);
     assert_eq!(world.holders(), []);
@@ -94,7 +94,7 @@ fn the_director_of_the_highest_priority_is_master_and_the_other_one_hears_it() {
     assert_eq!(world.node(D1).leases.vrrp_interest(), [("eth0".to_owned(), true)].into());
     run(&mut world, 10_000);
     assert_eq!((world.holders(), advertised(&world, D1).len(), advertised(&world, D2)), (vec![D1], 11, vec![]));
-    // No lease is asked for, and the kernel is told of each advertisement that prolongs the time.
+    // No lease is requested, and every advertisement extends the fence.
     let asks = |act: &Effect| matches!(act, Effect::Send { message: LeaseMessage::Ask { .. }, .. });
     assert!(!world.node(D2).log.iter().any(asks));
     let install = |act: &Effect| matches!(act, Effect::Install { by: HeldBy::Vrrp, .. });
@@ -107,7 +107,7 @@ fn the_director_of_the_highest_priority_is_master_and_the_other_one_hears_it() {
 }
 
 #[test]
-fn a_master_that_is_silent_is_followed_after_three_intervals_and_the_skew_and_takes_it_back() {
+fn silent_master_fails_over_and_preempts_on_return() {
     let mut world = world();
     run(&mut world, 3300);
     assert_eq!(world.holders(), [D1]);
@@ -115,14 +115,14 @@ fn a_master_that_is_silent_is_followed_after_three_intervals_and_the_skew_and_ta
     run(&mut world, 3500);
     assert_eq!(world.holders(), [D1]);
     run(&mut world, 300);
-    assert_eq!(world.holders(), [D1, D2], "they do not hear each other");
+    assert_eq!(world.holders(), [D1, D2], "they are partitioned");
     world.node(D1).cut = false;
     run(&mut world, 1100);
     assert_eq!(world.holders(), [D1]);
 }
 
 #[test]
-fn who_gives_up_takes_the_vip_off_before_it_says_so() {
+fn resignation_waits_for_removal() {
     let mut world = world();
     run(&mut world, 3300);
     world.node(D1).stubborn = true;
@@ -140,14 +140,14 @@ fn who_gives_up_takes_the_vip_off_before_it_says_so() {
 }
 
 #[test]
-fn a_switchover_is_for_half_a_minute_and_then_priorities_decide_again() {
+fn switchover_lasts_until_preemption_resumes() {
     let mut world = world();
     run(&mut world, 3300);
     world.node(D1).stubborn = true;
     world.event(D1, LeaseEvent::SwitchOver { group: web(), to: D2 });
-    assert!(!advertised(&world, D1).contains(&RESIGNS), "the VIP is there still");
+    assert!(!advertised(&world, D1).contains(&RESIGNS), "the VIP is still installed");
     world.node(D1).stubborn = false;
-    // Until the VIP is off, and 156/256 of the interval.
+    // The removal retry, plus 156/256 of the interval.
     run(&mut world, 680);
     assert_eq!(world.holders(), [D2]);
     run(&mut world, 30_000);
@@ -157,7 +157,7 @@ fn a_switchover_is_for_half_a_minute_and_then_priorities_decide_again() {
 }
 
 #[test]
-fn a_director_that_is_less_fit_leaves_the_vip_to_a_fitter_one() {
+fn degraded_master_is_preempted() {
     let mut world = world();
     run(&mut world, 3300);
     world.event(D1, LeaseEvent::Fitness([(web(), Fitness(500))].into()));
@@ -172,13 +172,13 @@ fn a_director_that_is_less_fit_leaves_the_vip_to_a_fitter_one() {
 }
 
 #[test]
-fn a_director_with_a_fault_takes_no_part_and_says_why() {
+fn failed_track_is_a_reported_fault() {
     let mut world = world();
     run(&mut world, 3300);
     world.event(D1, LeaseEvent::Fitness([(web(), Fitness::NONE)].into()));
     run(&mut world, 5000);
     assert_eq!((world.holders(), holding(&mut world, D1)), (vec![D2], Holding::NotHeld));
-    let why = "one of its tracks fails, which by VRRP is a fault".to_owned();
+    let why = "a failing track puts it in VRRP FAULT state".to_owned();
     assert_eq!(world.node(D1).leases.obstacles(), [(web(), why)].into());
     world.event(D1, LeaseEvent::Fitness(BTreeMap::new()));
     run(&mut world, 5000);
@@ -186,7 +186,7 @@ fn a_director_with_a_fault_takes_no_part_and_says_why() {
 }
 
 #[test]
-fn an_owner_is_master_at_once_however_fit_it_is_and_names_another_one() {
+fn owner_is_master_at_once_and_reports_second_owner() {
     let mut world = world();
     run(&mut world, 3300);
     assert_eq!(world.holders(), [D1]);
@@ -194,39 +194,39 @@ fn an_owner_is_master_at_once_however_fit_it_is_and_names_another_one() {
     world.event(D2, LeaseEvent::Groups(vec![by_vrrp(255)]));
     world.event(D2, LeaseEvent::Fitness([(web(), Fitness(1))].into()));
     world.event(D2, LeaseEvent::Ready(true));
-    assert_eq!((world.holders(), advertised(&world, D2)), (vec![D1, D2], vec![255]), "D1 has yet to hear it");
+    assert_eq!((world.holders(), advertised(&world, D2)), (vec![D1, D2], vec![255]), "D1 has not received the advertisement yet");
     run(&mut world, 1100);
     assert_eq!(world.holders(), [D2]);
     world.event(D2, LeaseEvent::Advertised(from_stranger(255)));
     assert_eq!(
         world.node(D2).leases.strangers().map(|problem| problem.line()).collect::<Vec<_>>(),
         [
-            "the VRRP router 10.0.0.9 on eth0 has the id 51 of VIP group web, and has the priority 255 as this node has, which is for one router alone: give one of them a lower one"
+            "VRRP router 10.0.0.9 on eth0 uses id 51 of VIP group web and also has priority 255, which only one router may have: lower one of the priorities"
         ]
     );
 }
 
 #[test]
-fn nobody_takes_a_master_for_dead_that_it_could_not_hear() {
+fn backup_without_listener_does_not_take_over() {
     let mut world = world();
     for node in [D1, D2] {
         world.event(node, LeaseEvent::VrrpEars(VrrpInterest::new()));
     }
     run(&mut world, 10_000);
     assert_eq!((world.holders(), holding(&mut world, D1)), (vec![], Holding::NotHeld));
-    assert_eq!(world.node(D1).leases.vrrp_interest(), [("eth0".to_owned(), true)].into(), "it is tried again");
+    assert_eq!(world.node(D1).leases.vrrp_interest(), [("eth0".to_owned(), true)].into(), "listening is retried");
     world.event(D1, ears());
     run(&mut world, 3200);
-    assert_eq!(world.holders(), [], "its time begins when it hears");
+    assert_eq!(world.holders(), [], "the timer starts when it can receive");
     run(&mut world, 100);
     assert_eq!(world.holders(), [D1]);
     world.event(D1, LeaseEvent::VrrpEars(VrrpInterest::new()));
     run(&mut world, 5000);
-    assert_eq!(world.holders(), [D1], "a master goes on");
+    assert_eq!(world.holders(), [D1], "a master stays master");
 }
 
 #[test]
-fn a_master_that_cannot_send_says_so_and_leaves_the_vip_to_another_one() {
+fn send_failure_is_reported_and_yields() {
     let mut world = world();
     run(&mut world, 3300);
     let unsent = |world: &mut World| {
@@ -234,39 +234,39 @@ fn a_master_that_cannot_send_says_so_and_leaves_the_vip_to_another_one() {
         world.event(D1, LeaseEvent::Unsent { group: web(), to: vec![crate::vrrp::MULTICAST_V4.into()], why });
         world.node(D1).leases.unsent().map(|problem| problem.line()).collect::<Vec<_>>()
     };
-    let said = "this node cannot send VRRP advertisements for VIP group web on eth0 (Operation not permitted), so that other routers take it for dead: let IP protocol 112 out through its firewall";
+    let said = "cannot send VRRP advertisements for VIP group web on eth0 (Operation not permitted), so other routers consider this node down: allow outgoing IP protocol 112 in the firewall";
     assert_eq!((unsent(&mut world), world.holders()), (vec![said.to_owned()], vec![D1]));
     run(&mut world, 1100);
-    assert_eq!(world.node(D1).leases.unsent().count(), 0, "the next one has gone out");
-    // D2 has heard none of them, and is master too.
+    assert_eq!(world.node(D1).leases.unsent().count(), 0, "the next send succeeded");
+    // Another router received none of them and is master too.
     world.event(D1, LeaseEvent::Advertised(from_stranger(100)));
     assert_eq!((unsent(&mut world), world.holders()), (vec![said.to_owned()], vec![]));
 }
 
 #[test]
-fn a_master_that_does_not_hear_this_one_is_named() {
+fn persistent_lower_master_is_reported() {
     let mut world = world();
     run(&mut world, 3300);
     let mut claims = |times: u32| {
         (0..times).for_each(|_| world.event(D1, LeaseEvent::Advertised(from_stranger(90))));
         world.node(D1).leases.strangers().map(|problem| problem.line()).collect::<Vec<_>>()
     };
-    assert_eq!(claims(3), [""; 0], "they may have been under way");
+    assert_eq!(claims(3), [""; 0], "these may have been in flight");
     assert_eq!(
         claims(1),
         [
-            "the VRRP router 10.0.0.9 on eth0 has the id 51 of VIP group web, and goes on as MASTER though this node is MASTER with a higher priority, which it does not hear: let IP protocol 112 through the firewalls of both"
+            "VRRP router 10.0.0.9 on eth0 uses id 51 of VIP group web and stays MASTER with a lower priority, so it does not receive this node's advertisements: allow IP protocol 112 in both firewalls"
         ]
     );
     assert_eq!(world.holders(), [D1]);
-    assert!(matches!(holding(&mut world, D1), Holding::Master { rivals: 1, .. }), "it is one and the same");
+    assert!(matches!(holding(&mut world, D1), Holding::Master { rivals: 1, .. }), "the same rival counts once");
     run(&mut world, 3100);
     world.event(D1, LeaseEvent::Advertised(from_stranger(90)));
-    assert!(matches!(holding(&mut world, D1), Holding::Master { rivals: 2, .. }), "it was away in between");
+    assert!(matches!(holding(&mut world, D1), Holding::Master { rivals: 2, .. }), "it timed out in between");
 }
 
 #[test]
-fn a_group_goes_from_lease_to_vrrp_and_back() {
+fn group_switches_between_lease_and_vrrp() {
     let mut world = World::new(&[D1, D2, WITNESS]);
     world.run_ms(1000);
     assert!(matches!(holding(&mut world, D1), Holding::Held { .. }));
@@ -285,7 +285,7 @@ fn a_group_goes_from_lease_to_vrrp_and_back() {
 }
 
 #[test]
-fn vips_are_put_on_a_link_with_their_own_ethernet_address_and_another_one_begins_anew() {
+fn virtual_mac_change_recreates_the_group() {
     let mut world = world();
     run(&mut world, 3300);
     for (vrid, mac) in [(51, "00:00:5e:00:01:33"), (52, "00:00:5e:00:01:34")] {
@@ -305,7 +305,7 @@ fn vips_are_put_on_a_link_with_their_own_ethernet_address_and_another_one_begins
 }
 
 #[test]
-fn routers_that_do_not_go_together_are_named() {
+fn mismatched_routers_are_reported() {
     let mut world = world();
     run(&mut world, 3300);
     let mut heard = |change: fn(&mut HeardAdvertisement)| {
@@ -315,28 +315,28 @@ fn routers_that_do_not_go_together_are_named() {
         world.node(D1).leases.strangers().map(|problem| problem.line()).collect::<Vec<_>>()
     };
     assert_eq!(heard(|_| {}), [""; 0]);
-    assert_eq!(heard(|heard| heard.vrid = 52), [""; 0], "it is another virtual router");
+    assert_eq!(heard(|heard| heard.vrid = 52), [""; 0], "a different virtual router");
     let others = heard(|heard| heard.said.as_mut().unwrap().0.addresses = vec![[192, 0, 2, 99].into()]);
     assert_eq!(
         others,
         [
-            "the VRRP router 10.0.0.9 on eth0 has the id 51 of VIP group web, and advertises other addresses: give one of them another id, or both the same settings"
+            "VRRP router 10.0.0.9 on eth0 uses id 51 of VIP group web and advertises different addresses: change one of the ids, or use the same settings on both"
         ]
     );
     let version = heard(|heard| heard.said.as_mut().unwrap().0.version = VrrpVersion::V2(Authentication::None));
-    assert!(version.len() == 1 && version[0].contains("speaks another version of VRRP"), "{version:?}");
-    assert_eq!(heard(|_| {}), [""; 0], "it is in order again");
+    assert!(version.len() == 1 && version[0].contains("uses a different VRRP version"), "{version:?}");
+    assert_eq!(heard(|_| {}), [""; 0], "the mismatch is resolved");
 }
 
 #[test]
-fn a_router_whose_advertisements_cannot_be_read_is_named_for_a_minute() {
+fn malformed_advertisements_are_reported_for_a_minute() {
     let mut world = world();
     run(&mut world, 3300);
     let heard = HeardAdvertisement { said: Err(WireError::NoAddress), ..from_stranger(90) };
     world.event(D1, LeaseEvent::Advertised(HeardAdvertisement { vrid: 52, ..heard.clone() }));
-    assert_eq!(world.node(D1).leases.strangers().count(), 0, "it is another virtual router");
+    assert_eq!(world.node(D1).leases.strangers().count(), 0, "a different virtual router");
     world.event(D1, LeaseEvent::Advertised(heard));
-    let said = "the VRRP router 10.0.0.9 on eth0 has the id 51 of VIP group web, and advertises no address: give one of them another id, or both the same settings";
+    let said = "VRRP router 10.0.0.9 on eth0 uses id 51 of VIP group web and advertises no address: change one of the ids, or use the same settings on both";
     assert_eq!(world.node(D1).leases.strangers().map(|problem| problem.line()).collect::<Vec<_>>(), [said]);
     run(&mut world, 59_000);
     assert_eq!(world.node(D1).leases.strangers().count(), 1);
@@ -344,7 +344,7 @@ fn a_router_whose_advertisements_cannot_be_read_is_named_for_a_minute() {
     assert_eq!((world.node(D1).leases.strangers().count(), world.holders()), (0, vec![D1]));
 }
 
-/// What a router says that is no member.
+/// An advertisement from a non-member.
 fn from_stranger(priority: u8) -> HeardAdvertisement {
     let settings = crate::vrrp::router_settings(&VrrpInstance::new(51), vec![[192, 0, 2, 10].into()]).unwrap();
     let said = Ok((settings.advertisement(priority), None));
@@ -352,7 +352,7 @@ fn from_stranger(priority: u8) -> HeardAdvertisement {
 }
 
 #[test]
-fn routers_that_sign_by_the_same_key_hear_each_other_and_others_are_named() {
+fn signature_mismatches_are_reported() {
     let mut world = world();
     for (node, priority) in [(D1, 200), (D2, 100)] {
         world.event(node, LeaseEvent::Groups(vec![signed_by(7, priority)]));
@@ -364,13 +364,13 @@ fn routers_that_sign_by_the_same_key_hear_each_other_and_others_are_named() {
     for (order, said) in [
         (
             signed_by(8, 200),
-            "signs by another key, or as keepalived before 2.4.2 did: give both the same keys, and it a newer keepalived",
+            "signs with a different key, or runs keepalived older than 2.4.2: use the same keys on both, or upgrade keepalived",
         ),
-        (by_vrrp(200), "does not sign its advertisements: give it the keys, or another id"),
+        (by_vrrp(200), "does not sign its advertisements: give it the keys, or a different id"),
     ] {
         world.event(D1, LeaseEvent::Groups(vec![order]));
         run(&mut world, 5000);
-        assert_eq!(world.holders(), [D1, D2], "D2 does not believe D1: {said}");
+        assert_eq!(world.holders(), [D1, D2], "D2 rejects D1: {said}");
         let named = world.node(D2).leases.strangers().map(|problem| problem.line()).collect::<Vec<_>>();
         assert!(named.len() == 1 && named[0].ends_with(said), "{named:?}");
     }
@@ -380,7 +380,7 @@ fn routers_that_sign_by_the_same_key_hear_each_other_and_others_are_named() {
 }
 
 #[test]
-fn a_master_that_another_one_does_not_believe_says_that_it_may_be_the_keys() {
+fn rejected_master_suggests_checking_keys() {
     let mut world = world();
     let mut listens = signed_by(7, 200);
     listens.group.vrrp.as_mut().unwrap().hmac.as_mut().unwrap().mode = VrrpHmacMode::ReceiveOnly;
@@ -388,10 +388,10 @@ fn a_master_that_another_one_does_not_believe_says_that_it_may_be_the_keys() {
         world.event(node, LeaseEvent::Groups(vec![order]));
     }
     run(&mut world, 10_000);
-    assert_eq!(world.holders(), [D1, D2], "D1 does not sign, and D2 believes nothing else");
+    assert_eq!(world.holders(), [D1, D2], "D1 does not sign, and D2 enforces signatures");
     let named = world.node(D1).leases.strangers().map(|problem| problem.line()).collect::<Vec<_>>();
     assert!(
-        named.len() == 1 && named[0].ends_with("through the firewalls of both, and have both sign by the same keys"),
+        named.len() == 1 && named[0].ends_with("in both firewalls, and sign with the same keys on both"),
         "{named:?}"
     );
 }

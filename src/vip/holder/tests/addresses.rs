@@ -1,4 +1,4 @@
-//! Which addresses are under the lease.
+//! Tests of which addresses a lease covers.
 
 use super::*;
 
@@ -11,7 +11,7 @@ fn grant_without(from: u64, round: Round, lacking: &[u8]) -> HolderEvent {
     HolderEvent::Heard { from: NodeId(from), message }
 }
 
-/// The addresses of the asks among `effects`.
+/// The addresses of the first request in `effects`.
 fn asked(effects: &[HolderEffect]) -> Option<BTreeSet<IpAddr>> {
     effects.iter().find_map(|effect| match effect {
         HolderEffect::Send { message: LeaseMessage::Ask { addresses, .. }, .. } => Some(BTreeSet::clone(addresses)),
@@ -20,20 +20,20 @@ fn asked(effects: &[HolderEffect]) -> Option<BTreeSet<IpAddr>> {
 }
 
 #[test]
-fn what_the_voters_have_promised_elsewhere_is_not_under_the_lease_until_a_majority_grants_it() {
+fn new_address_needs_its_own_majority() {
     let mut holder = holding();
     assert_eq!(holder.leased(), &hosts(&[10]));
     let asks = holder.step(HolderEvent::Addresses(hosts(&[10, 11])), at(1010));
-    assert_eq!(asked(&asks), Some(hosts(&[10, 11])), "the voters are told at once");
+    assert_eq!(asked(&asks), Some(hosts(&[10, 11])), "the request is sent immediately");
     assert_eq!(holder.step(grant_without(1, 102, &[11]), at(1011)), vec![]);
     assert_eq!(holder.step(grant_without(2, 102, &[]), at(1012)), vec![install(1304, false, 5)]);
-    assert_eq!(holder.leased(), &hosts(&[10]), "one of three has granted 11");
+    assert_eq!(holder.leased(), &hosts(&[10]), "only one of three granted 11");
     assert_eq!(holder.step(grant_without(3, 102, &[]), at(1013)), vec![install(1304, false, 5)]);
     assert_eq!(holder.leased(), &hosts(&[10, 11]), "two of three");
 }
 
 #[test]
-fn a_renewal_without_a_majority_for_what_is_held_is_not_won() {
+fn renewal_needs_majority_for_held_addresses() {
     let mut holder = holding();
     holder.step(HolderEvent::Tick, at(1075));
     assert_eq!(holder.step(grant_without(1, 102, &[10]), at(1076)), vec![]);
@@ -43,21 +43,21 @@ fn a_renewal_without_a_majority_for_what_is_held_is_not_won() {
 }
 
 #[test]
-fn an_address_that_comes_back_is_under_the_lease_only_with_a_round_that_asked_for_it_since() {
+fn readded_address_ignores_earlier_rounds() {
     let mut holder = holding();
     holder.step(HolderEvent::Addresses(hosts(&[10, 11])), at(1010));
     holder.step(HolderEvent::Addresses(hosts(&[10])), at(1020));
     holder.step(HolderEvent::Addresses(hosts(&[10, 11])), at(1030));
     assert_eq!(holder.step(grant_without(1, 102, &[]), at(1031)), vec![]);
     assert_eq!(holder.step(grant_without(2, 102, &[]), at(1032)), vec![install(1304, false, 5)]);
-    assert_eq!(holder.leased(), &hosts(&[10]), "round 102 asked for 11, and round 103 has said that it is not here");
+    assert_eq!(holder.leased(), &hosts(&[10]), "round 102 requested 11, but round 103 freed it");
     holder.step(grant_without(1, 104, &[]), at(1033));
     assert_eq!(holder.step(grant_without(2, 104, &[]), at(1034)), vec![install(1324, false, 5)]);
     assert_eq!(holder.leased(), &hosts(&[10, 11]));
 }
 
 #[test]
-fn a_first_round_is_won_with_some_of_the_addresses_and_not_with_none() {
+fn first_round_needs_at_least_one_address() {
     let mut holder = unready(&[2, 3]);
     holder.step(HolderEvent::Addresses(hosts(&[10, 11])), at(0));
     holder.step(HolderEvent::Ready(true), at(1000));
@@ -69,18 +69,18 @@ fn a_first_round_is_won_with_some_of_the_addresses_and_not_with_none() {
 }
 
 #[test]
-fn an_heir_waits_for_no_better_candidate() {
+fn transfer_target_skips_rank_delay() {
     let mut holder = unready(&[1, 3, 2]);
     assert_eq!(holder.step(HolderEvent::Ready(true), at(1000)), vec![]);
     assert_eq!(holder.step(HolderEvent::Inherits(true), at(1001)), asks(&[1, 2, 3], 101, 5, 0));
 }
 
 #[test]
-fn a_holder_asks_at_once_for_what_another_candidate_has_let_go() {
+fn handover_triggers_request_for_missing_addresses() {
     let mut holder = holding();
-    assert_eq!(holder.step(hand_over_from(3), at(1010)), vec![], "it has all");
+    assert_eq!(holder.step(hand_over_from(3), at(1010)), vec![], "no address is missing");
     holder.step(HolderEvent::Addresses(hosts(&[10, 11])), at(1010));
     assert_eq!(asked(&holder.step(hand_over_from(3), at(1020))), Some(hosts(&[10, 11])));
-    assert_eq!(holder.step(hand_over_from(3), at(1021)), vec![], "it has just asked");
+    assert_eq!(holder.step(hand_over_from(3), at(1021)), vec![], "a request was just sent");
     assert_eq!(holder.deadline(), Some(BootInstant::from_boot(Duration::from_micros(1_021_250))));
 }

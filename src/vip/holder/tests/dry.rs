@@ -1,8 +1,8 @@
-//! A candidate that no majority answers asks without wanting promises, until one answers.
+//! Tests of pre-votes, which a candidate sends until a majority responds.
 
 use super::*;
 
-/// It has asked round 101 at 1000, has got one grant, and after ttl/4 its turn comes again.
+/// A holder whose round 101 got one grant and timed out after ttl/4.
 fn unanswered() -> Holder {
     let mut holder = asking();
     holder.step(grant(2, 101), at(1001));
@@ -11,19 +11,19 @@ fn unanswered() -> Holder {
 }
 
 #[test]
-fn it_takes_no_promises_of_the_few_that_it_hears() {
+fn minority_candidate_collects_no_promises() {
     let mut holder = unanswered();
     let asked_again = holder.deadline().unwrap();
     assert_eq!(holder.step(HolderEvent::Tick, asked_again), questions(&[1, 2, 3], 102, 5, 4));
     holder.step(grant(2, 102), asked_again);
     let timed_out = holder.deadline().unwrap();
-    assert_eq!(holder.step(HolderEvent::Tick, timed_out), vec![], "there is nothing to release");
+    assert_eq!(holder.step(HolderEvent::Tick, timed_out), vec![], "nothing to release");
     let next = holder.deadline().unwrap();
     assert_eq!(holder.step(HolderEvent::Tick, next), questions(&[1, 2, 3], 103, 5, 4));
 }
 
 #[test]
-fn it_asks_in_earnest_as_soon_as_a_majority_would_grant() {
+fn won_pre_vote_triggers_real_request() {
     let mut holder = unanswered();
     let now = holder.deadline().unwrap();
     holder.step(HolderEvent::Tick, now);
@@ -32,11 +32,11 @@ fn it_asks_in_earnest_as_soon_as_a_majority_would_grant() {
     assert_eq!(holder.step(grant(3, 102), now), vec![], "once");
     assert_eq!(holder.state(), HolderState::Asking);
     holder.step(grant(1, 103), now);
-    assert_eq!(holder.step(grant(3, 103), now).len(), 1, "only now it holds");
+    assert_eq!(holder.step(grant(3, 103), now).len(), 1, "holds only after the real request");
 }
 
 #[test]
-fn once_a_majority_has_refused_it_asks_in_earnest() {
+fn refused_pre_vote_ends_pre_voting() {
     let mut holder = unanswered();
     let now = holder.deadline().unwrap();
     holder.step(HolderEvent::Tick, now);
@@ -46,7 +46,7 @@ fn once_a_majority_has_refused_it_asks_in_earnest() {
     assert_eq!(holder.step(HolderEvent::Tick, next), asks(&[1, 2, 3], 103, 5, 4));
 }
 
-/// Asks for 600 ms, as long as it takes until fallback begins. Voters 1 and 3 answer each ask so many ms later.
+/// Runs for 600 ms, until fallback would begin. Voters 1 and 3 respond after `delay` ms.
 fn unanswered_after_two_ttl(delay: u64) -> Option<BootInstant> {
     let mut holder = unready(&[2, 3]);
     holder.step(HolderEvent::Ready(true), at(1000));
@@ -67,14 +67,14 @@ fn unanswered_after_two_ttl(delay: u64) -> Option<BootInstant> {
 }
 
 #[test]
-fn a_majority_that_answers_too_late_for_a_lease_counts_as_silent() {
+fn late_majority_counts_as_lost() {
     assert_eq!(unanswered_after_two_ttl(74), None);
     assert_eq!(unanswered_after_two_ttl(76), Some(at(1000)));
     assert_eq!(unanswered_after_two_ttl(200), Some(at(1000)));
 }
 
 #[test]
-fn a_promise_that_this_nodes_voter_had_made_ends_no_silence() {
+fn local_promise_does_not_prove_quorum() {
     let mut holder = unanswered();
     holder.step(HolderEvent::PromisedUntil(at(1085)), at(1075));
     assert_eq!(holder.unanswered_since(), Some(at(1000)));

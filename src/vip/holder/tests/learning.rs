@@ -1,10 +1,10 @@
-//! What refusals teach a holder, and what they do not.
+//! Tests of the membership and round hints in refusals.
 
 use super::*;
 use crate::vip::lessons::LAST_ROUND;
 
 #[test]
-fn one_voter_teaches_nothing_however_often_it_says_it() {
+fn hint_from_one_voter_is_ignored() {
     for lie in [RefusalReason::NewerMembership(membership(900, &[&[3]])), RefusalReason::OldRound { last: LAST_ROUND - 1 }] {
         let mut holder = holding();
         assert_eq!(holder.step(HolderEvent::Tick, at(1075)), asks(&[1, 2, 3], 102, 5, 5));
@@ -17,7 +17,7 @@ fn one_voter_teaches_nothing_however_often_it_says_it() {
 }
 
 #[test]
-fn a_refusal_counts_for_no_longer_than_a_promise_lasts() {
+fn refusal_time_is_capped_at_promise_duration() {
     let mut holder = asking();
     for voter in [1, 3] {
         let why = RefusalReason::Quiet { remaining: Duration::MAX };
@@ -27,7 +27,7 @@ fn a_refusal_counts_for_no_longer_than_a_promise_lasts() {
 }
 
 #[test]
-fn a_newer_membership_is_adopted_at_once_and_lapses() {
+fn newer_membership_is_adopted_and_expires() {
     let mut holder = asking();
     let newer = RefusalReason::NewerMembership(membership(6, &[&[1, 2, 3, 4]]));
     let expected = [releases(&[2], 101), asks(&[1, 2, 3, 4], 102, 6, 4)].concat();
@@ -38,19 +38,19 @@ fn a_newer_membership_is_adopted_at_once_and_lapses() {
 }
 
 #[test]
-fn until_the_worker_tells_an_adopted_membership_the_told_one_counts_too() {
+fn reported_membership_counts_beside_adopted_one() {
     let mut holder = asking();
     for voter in [1, 3] {
         holder.step(refuse(voter, 101, RefusalReason::NewerMembership(membership(6, &[&[3]]))), at(1001));
     }
-    assert_eq!(holder.step(grant(3, 102), at(1002)), vec![], "a majority of the adopted one alone");
+    assert_eq!(holder.step(grant(3, 102), at(1002)), vec![], "a majority of the adopted membership is not enough");
     assert_eq!(holder.step(grant(1, 102), at(1003)), vec![install(1295, true, 5)]);
     holder.step(HolderEvent::Membership(membership(6, &[&[3]])), at(1004));
-    assert_eq!(holder.step(HolderEvent::Tick, at(1080)), asks(&[3], 103, 6, 5), "told, it stands alone");
+    assert_eq!(holder.step(HolderEvent::Tick, at(1080)), asks(&[3], 103, 6, 5), "once reported by the worker, it counts alone");
 }
 
 #[test]
-fn a_truncated_log_takes_what_was_adopted_with_it() {
+fn log_truncation_drops_adopted_membership() {
     let mut holder = asking();
     for voter in [1, 3] {
         holder.step(refuse(voter, 101, RefusalReason::NewerMembership(membership(6, &[&[1, 2, 3, 4]]))), at(1001));
@@ -61,16 +61,16 @@ fn a_truncated_log_takes_what_was_adopted_with_it() {
 }
 
 #[test]
-fn a_node_whose_clock_went_back_catches_up() {
+fn round_catches_up_after_clock_went_back() {
     let mut holder = asking();
     let next = 900 + (1 << 20) + 1;
     let expected = [releases(&[1, 2, 3], 900 + (1 << 20)), asks(&[1, 2, 3], next, 5, 4)].concat();
     assert_eq!(holder.step(refuse(1, 101, RefusalReason::OldRound { last: 900 }), at(1001)), vec![]);
-    assert_eq!(holder.step(refuse(3, 101, RefusalReason::OldRound { last: 950 }), at(1001)), expected, "what both have seen");
+    assert_eq!(holder.step(refuse(3, 101, RefusalReason::OldRound { last: 950 }), at(1001)), expected, "uses the round that both voters have seen");
 }
 
 #[test]
-fn a_round_that_only_one_voter_knows_is_caught_up_with_once_the_round_is_lost() {
+fn single_voter_round_hint_applies_after_lost_round() {
     let mut holder = asking();
     holder.step(grant(2, 101), at(1001));
     assert_eq!(holder.step(refuse(1, 101, RefusalReason::OldRound { last: 900 }), at(1001)), vec![]);
@@ -80,7 +80,7 @@ fn a_round_that_only_one_voter_knows_is_caught_up_with_once_the_round_is_lost() 
 }
 
 #[test]
-fn rounds_and_epochs_end_at_the_highest_number() {
+fn rounds_and_epochs_saturate() {
     let mut holder = asking();
     let old =
         |last| LeaseMessage::Refuse { group: web(), round: 101, life: 7, why: RefusalReason::OldRound { last }, epoch: u64::MAX };

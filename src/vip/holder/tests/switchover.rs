@@ -1,4 +1,4 @@
-//! A holder that is told to hand over to a candidate of an administrator's choice.
+//! Tests of switchover to a chosen candidate.
 
 use super::*;
 
@@ -6,7 +6,7 @@ fn offer_from(node: u64) -> HolderEvent {
     HolderEvent::Heard { from: NodeId(node), message: LeaseMessage::Offer { group: web(), fitness: Fitness::WELL } }
 }
 
-/// As it is asked of the chosen one.
+/// The `Seek` sent to the switchover target.
 fn question(node: u64) -> Vec<HolderEffect> {
     to(&[node], &LeaseMessage::Seek { group: web(), fitness: Fitness::NONE })
 }
@@ -23,20 +23,20 @@ fn new_holder_sends_its_epoch_before_a_switchover() {
 }
 
 #[test]
-fn it_lets_go_once_the_chosen_one_offers_itself_and_is_not_quicker_than_that_one() {
+fn releases_on_offer_and_lets_target_go_first() {
     let mut holder = established();
-    assert_eq!(holder.step(offer_from(3), at(1005)), vec![], "nobody has asked");
+    assert_eq!(holder.step(offer_from(3), at(1005)), vec![], "no switchover is pending");
     assert_eq!(holder.step(HolderEvent::SwitchOver(NodeId(3)), at(1010)), question(3));
     let renewal = [asks(&[1, 2, 3], 102, 5, 5), question(3)].concat();
-    assert_eq!(holder.step(HolderEvent::Tick, at(1075)), renewal, "it is asked again with each renewal");
-    assert_eq!(holder.step(offer_from(3), at(1076)), vec![hand_over("it is moved to another director on purpose", 1279)]);
+    assert_eq!(holder.step(HolderEvent::Tick, at(1075)), renewal, "the seek repeats with each renewal");
+    assert_eq!(holder.step(offer_from(3), at(1076)), vec![hand_over("switchover to another director", 1279)]);
     let handed_over = to(&[3], &LeaseMessage::HandOver { group: web(), first: Some(NodeId(3)) });
     assert_eq!(holder.step(HolderEvent::Removed, at(1078)), [releases(&[1, 2, 3], 102), handed_over].concat());
-    assert_eq!(holder.deadline(), Some(at(1078 + 75)), "though it is the better candidate, and well");
+    assert_eq!(holder.deadline(), Some(at(1078 + 75)), "waits although healthy and better ranked");
 }
 
 #[test]
-fn who_does_not_offer_itself_in_time_or_is_no_candidate_gets_nothing() {
+fn late_or_non_candidate_target_gets_nothing() {
     let mut holder = established();
     assert_eq!(holder.step(HolderEvent::SwitchOver(NodeId(4)), at(1010)), vec![]);
     assert_eq!(holder.step(HolderEvent::SwitchOver(NodeId(3)), at(1010)), question(3));
@@ -47,13 +47,13 @@ fn who_does_not_offer_itself_in_time_or_is_no_candidate_gets_nothing() {
             holder.step(grant(voter, 102 + round), now);
         }
     }
-    assert_eq!(holder.step(offer_from(3), at(2501)), vec![], "four ttl are over");
+    assert_eq!(holder.step(offer_from(3), at(2501)), vec![], "four ttl have passed");
     let mut other = unready(&[3, 2]);
-    assert_eq!(other.step(HolderEvent::SwitchOver(NodeId(3)), at(1000)), vec![], "it holds nothing");
+    assert_eq!(other.step(HolderEvent::SwitchOver(NodeId(3)), at(1000)), vec![], "not the holder");
 }
 
 #[test]
-fn it_does_not_take_the_group_back_from_a_less_fit_one_unless_an_administrator_wants_it() {
+fn no_failback_from_less_fit_target() {
     let mut holder = holding();
     let heard = |message| HolderEvent::Heard { from: NodeId(3), message };
     holder.step(HolderEvent::SwitchOver(NodeId(3)), at(1010));

@@ -1,4 +1,4 @@
-//! Renews all promises of a node at once, if they are what the asker means.
+//! Renews all promises to a node at once, if they match its batch id.
 
 use super::{Ends, Promise, Promises};
 use crate::{
@@ -12,15 +12,15 @@ use crate::{
 };
 use std::time::Duration;
 
-/// What a voter has promised to one node.
+/// The cached batch id of the promises to one node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct KnownBundle {
     id: BundleId,
-    /// Of how many groups. A promise that has run out is in it no more.
+    /// Number of groups hashed. A different count shows that a promise has expired since.
     groups: usize,
 }
 
-/// What a node asks for.
+/// A batched renewal request, with its sender.
 #[derive(Clone, Copy, Debug)]
 pub struct BundleAsk {
     pub from: NodeId,
@@ -30,8 +30,9 @@ pub struct BundleAsk {
 }
 
 impl Promises {
-    /// Renews every running promise of the asker, with all its addresses, as asks for each group with this round would. All of them or none: returns whether.
-    /// `may_have` tells whether the asker would be granted a group that it has.
+    /// Renews all unexpired promises to the sender, or none, as per-group requests in this round
+    /// would. `may_hold` checks that the sender is still eligible for a group. Returns true if they
+    /// were renewed.
     pub fn renew_all(
         &mut self,
         asked: BundleAsk,
@@ -81,7 +82,7 @@ impl Promises {
 }
 
 impl Promise {
-    /// Nothing but its round and its ends changes.
+    /// Updates only the round and the expiries.
     pub(super) fn renew_in_place(&mut self, round: Round, until: BootInstant, toggles: RuleToggles) {
         self.round = round;
         for ends in self.addresses.values_mut().chain([&mut self.ends]) {

@@ -1,8 +1,8 @@
-//! An address has one node, whatever its groups are called.
+//! Tests that an address goes to one node, regardless of group names.
 
 use super::*;
 
-/// When the transition after the telling of the rules is over.
+/// A time after the configuration transition has ended.
 const SETTLED: u64 = 5_000;
 
 fn www() -> VipName {
@@ -17,7 +17,7 @@ fn voter_of_two_groups() -> Voter {
     voter
 }
 
-/// What node `from` is not granted of its ask, or why it is granted nothing.
+/// Sends a request and returns the withheld addresses or the refusal.
 fn lacking(
     voter: &mut Voter,
     (from, group): (u64, VipName),
@@ -35,35 +35,35 @@ fn lacking(
 }
 
 #[test]
-fn an_address_that_one_node_has_is_not_promised_to_another_for_another_group() {
+fn address_is_exclusive_across_groups() {
     let mut voter = voter_of_two_groups();
     assert_eq!(lacking(&mut voter, (2, web()), (10, 7), &[10, 11], SETTLED), Ok(vips(&[])));
     let held = Err(RefusalReason::Held { by: NodeId(2), remaining: ms(PROMISED_MS - 1) });
     assert_eq!(lacking(&mut voter, (3, www()), (10, 7), &[10], SETTLED + 1), held);
-    assert_eq!(lacking(&mut voter, (3, www()), (11, 7), &[10, 12], SETTLED + 2), Ok(vips(&[10])), "what is free is granted");
-    assert_eq!(lacking(&mut voter, (3, www()), (12, 7), &[10, 12], SETTLED + PROMISED_MS), Ok(vips(&[])), "it has run out");
+    assert_eq!(lacking(&mut voter, (3, www()), (11, 7), &[10, 12], SETTLED + 2), Ok(vips(&[10])), "free addresses are granted");
+    assert_eq!(lacking(&mut voter, (3, www()), (12, 7), &[10, 12], SETTLED + PROMISED_MS), Ok(vips(&[])), "the promise has expired");
 }
 
 #[test]
-fn the_node_that_has_an_address_may_have_it_for_another_group_too() {
+fn owner_may_hold_address_in_two_groups() {
     let mut voter = voter_of_two_groups();
     assert_eq!(lacking(&mut voter, (2, web()), (10, 7), &[10], SETTLED), Ok(vips(&[])));
     assert_eq!(lacking(&mut voter, (2, www()), (10, 8), &[10], SETTLED + 1), Ok(vips(&[])));
     release(&mut voter, 2, 10, SETTLED + 2);
     assert_eq!(voter.promise(&web()), None);
     let held = Err(RefusalReason::Held { by: NodeId(2), remaining: ms(PROMISED_MS - 2) });
-    assert_eq!(lacking(&mut voter, (3, web()), (10, 7), &[10], SETTLED + 3), held, "the other group has it still");
+    assert_eq!(lacking(&mut voter, (3, web()), (10, 7), &[10], SETTLED + 3), held, "the other group still has it");
 }
 
 #[test]
-fn an_address_that_is_named_no_more_is_free_at_once_unless_another_life_may_have_it() {
+fn dropped_address_is_freed_for_same_incarnation() {
     let mut voter = voter_of_two_groups();
     assert_eq!(lacking(&mut voter, (2, web()), (10, 7), &[10, 11], SETTLED), Ok(vips(&[])));
     assert_eq!(lacking(&mut voter, (2, web()), (11, 7), &[11], SETTLED + 10), Ok(vips(&[])));
     assert_eq!(lacking(&mut voter, (3, www()), (10, 7), &[10], SETTLED + 11), Ok(vips(&[])));
-    assert_eq!(lacking(&mut voter, (2, web()), (12, 8), &[12], SETTLED + 20), Ok(vips(&[])), "of another life, without 11");
+    assert_eq!(lacking(&mut voter, (2, web()), (12, 8), &[12], SETTLED + 20), Ok(vips(&[])), "another incarnation, without 11");
     let held = Err(RefusalReason::Held { by: NodeId(2), remaining: ms(10 + PROMISED_MS - 21) });
-    assert_eq!(lacking(&mut voter, (3, web()), (9, 7), &[11], SETTLED + 21).map_err(|_| ()), Err(()), "web is of node 2");
+    assert_eq!(lacking(&mut voter, (3, web()), (9, 7), &[11], SETTLED + 21).map_err(|_| ()), Err(()), "web is promised to node 2");
     voter.step(
         VoterEvent::Heard { from: NodeId(3), message: LeaseMessage::Release { group: www(), round: 10, life: 7 } },
         at(SETTLED + 21),
@@ -72,7 +72,7 @@ fn an_address_that_is_named_no_more_is_free_at_once_unless_another_life_may_have
 }
 
 #[test]
-fn after_a_change_of_the_rules_those_come_first_that_have_addresses() {
+fn current_owners_come_first_during_transition() {
     let mut voter = voter_of_two_groups();
     assert_eq!(lacking(&mut voter, (2, web()), (10, 7), &[10], 400), Ok(vips(&[])));
     let held = Err(RefusalReason::Held { by: NodeId(2), remaining: ms(PROMISED_MS - 1) });
@@ -81,7 +81,7 @@ fn after_a_change_of_the_rules_those_come_first_that_have_addresses() {
 }
 
 #[test]
-fn a_holder_whose_group_the_rules_no_longer_name_renews_for_a_while() {
+fn deleted_group_is_renewable_during_transition() {
     let mut voter = voter_of_two_groups();
     assert_eq!(lacking(&mut voter, (2, web()), (10, 7), &[10], 400), Ok(vips(&[])));
     voter.step(VoterEvent::Candidates([(www(), vec![NodeId(2), NodeId(3)])].into()), at(410));
@@ -98,7 +98,7 @@ fn a_holder_whose_group_the_rules_no_longer_name_renews_for_a_while() {
 }
 
 #[test]
-fn what_a_voter_remembers_of_addresses_is_bounded() {
+fn promised_addresses_are_bounded() {
     let mut voter = voter_of_two_groups();
     let mut asked = |life: u8| {
         let addresses: BTreeSet<IpAddr> = (0..200).map(|host| IpAddr::from([192, 0, life, host])).collect();
@@ -108,7 +108,7 @@ fn what_a_voter_remembers_of_addresses_is_bounded() {
         answer(&mut voter, 2, LeaseMessage::Ask { group: web(), round, life, membership, ttl, addresses, dry, epoch }, 400)
     };
     let granted = (0..20).take_while(|life| asked(*life).is_ok()).count();
-    assert_eq!(granted, 5, "each life's addresses count until they have run out");
+    assert_eq!(granted, 5, "each incarnation's addresses count until they expire");
     voter.step(VoterEvent::Candidates(BTreeMap::new()), at(SETTLED));
     assert!(voter.promises.are_none());
 }

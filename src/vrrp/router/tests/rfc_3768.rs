@@ -33,7 +33,7 @@ fn modest() -> Router {
     started(of_two_seconds().with_preemption(false))
 }
 
-/// It has taken over at 6.5 s.
+/// A router that became Master at 6.5 s.
 fn has_taken_over() -> Router {
     let mut router = backup();
     router.step(Look, at(6500));
@@ -41,7 +41,7 @@ fn has_taken_over() -> Router {
 }
 
 rows! { section_6_4_1_initialize {
-    a_startup_begins_the_watch: down(), (0, STARTUP) => &[], (Backup, Some(6500));
+    startup_enters_backup: down(), (0, STARTUP) => &[], (Backup, Some(6500));
     an_owner_is_master_at_once: owner(), (0, STARTUP) => &sends(OWNER, 7000, true), (Master, Some(2000));
     advertisements_mean_nothing: down(), (0, says(200)) => &[], (Down, None);
 } }

@@ -5,7 +5,7 @@ use super::*;
 use RouterEvent::{Look, Shutdown};
 use RouterState::{Backup, Down, Master};
 
-/// An advertisement of the other router, whose interval is 2 s.
+/// An advertisement from the other router, whose interval is 2 s.
 fn says(priority: u8) -> RouterEvent {
     says_from(OTHER, priority)
 }
@@ -34,7 +34,7 @@ fn active() -> Router {
     master(settings(V3))
 }
 
-/// What an Active Router does that hears another one.
+/// An Active Router's response to a lower-priority advertisement.
 fn defends() -> [RouterEffect; 3] {
     let [send, hold] = sends(128, 4100, false);
     [send, hold, RouterEffect::Announce]

@@ -1,9 +1,8 @@
-//! Several routers on one network that loses and delays messages, with random priorities, starts and ends.
+//! Simulates several routers on a lossy network, with random priorities, startups and shutdowns.
 
 use super::*;
 use proptest::prelude::*;
 
-/// What happens to the messages.
 #[derive(Clone, Copy, Debug)]
 struct Weather {
     loss_percent: u64,
@@ -29,9 +28,9 @@ struct Network {
     /// The state of a xorshift generator.
     chance: u64,
     now: BootInstant,
-    /// Since when each router is Master.
+    /// Time at which each router became Master.
     master_since: Vec<Option<BootInstant>>,
-    /// The longest time for which the same two were Master.
+    /// The longest time for which the same two routers were both Master.
     longest_rivalry: Duration,
     /// A Backup's last message was a resignation (priority 0) although there was a Master.
     had_stale_resignation: bool,
@@ -89,7 +88,7 @@ impl Network {
         }
     }
 
-    /// Lets everything happen until then. Messages come before timers that end at the same time.
+    /// Runs until `until`. Messages are delivered before timers with the same deadline.
     fn run(&mut self, until: BootInstant) {
         loop {
             let message = (0..self.on_their_way.len()).min_by_key(|at| self.on_their_way[*at].arrives);
@@ -138,7 +137,7 @@ impl Network {
         }
     }
 
-    /// Starts or ends a random router `changes` times, with random pauses below `pause_ms`.
+    /// Starts or stops a random router `changes` times, with random pauses below `pause_ms`.
     fn live(&mut self, changes: u64, pause_ms: impl Fn(u64) -> u64) {
         for change in 0..changes {
             let to = usize::try_from(self.below(self.routers.len() as u64)).unwrap();
@@ -161,7 +160,7 @@ fn any_routers() -> impl Strategy<Value = (Vec<RouterSettings>, u64)> {
 
 proptest! {
     #[test]
-    fn a_healed_network_has_one_master_and_with_preemption_the_best(
+    fn healed_network_elects_one_master(
         (settings, seed) in any_routers(), loss_percent in 0..=100_u64, longest_delay_ms in 0..3000_u64,
     ) {
         let best = settings.iter().map(|settings| settings.priority).max();
@@ -179,10 +178,10 @@ proptest! {
         prop_assert!(!preempts || masters.first().copied() == best, "{:?} of {:?}", masters, best);
     }
 
-    // A delay is shorter than the least skew (3.9 ms), as on a LAN. In a hasty run every second
+    // Delays are shorter than the minimum skew (3.9 ms), as on a LAN. In a rapid run every second
     // change follows within a few delays, so that resignations and advertisements cross.
     #[test]
-    fn without_loss_two_masters_last_no_longer_than_vrrp_allows(
+    fn lossless_dual_master_is_within_vrrp_bound(
         (settings, seed) in any_routers(), longest_delay_ms in 0..=3_u64, is_hasty: bool,
     ) {
         let mut network = Network::new(settings, Weather { loss_percent: 0, longest_delay_ms }, seed);
@@ -196,7 +195,7 @@ proptest! {
 /// A resignation arrives after the new Master's first advertisement. The router with priority 100
 /// takes over after its skew, and gives up at the Master's next advertisement, 390 ms later.
 #[test]
-fn an_overtaken_resignation_gives_two_masters_until_the_next_advertisement() {
+fn late_resignation_causes_brief_dual_master() {
     let routers = [OWNER, 100, 50].map(|priority| settings(V2).with_preemption(false).with_priority(priority).unwrap());
     let mut network = Network::new(routers.to_vec(), Weather { loss_percent: 0, longest_delay_ms: 2 }, 6_301_003_887_636_025_230);
     network.live(30, |_| 6000);

@@ -1,4 +1,4 @@
-//! Tests of two groups that are held by VRRP and move together.
+//! Tests of two VRRP groups in a sync group.
 
 use super::*;
 
@@ -6,7 +6,7 @@ fn db() -> VipName {
     "db".parse().unwrap()
 }
 
-/// Both, as a director with this priority is told of them.
+/// Both groups, for a director with this priority.
 fn both(well: u8) -> LeaseEvent {
     let order = |(name, vrid, vip): (VipName, u8, &str)| {
         let order = order(&[vip]);
@@ -17,7 +17,7 @@ fn both(well: u8) -> LeaseEvent {
     LeaseEvent::Groups([(web(), 51, "192.0.2.10"), (db(), 52, "192.0.2.20")].map(order).into())
 }
 
-/// D1, which has the higher priority, has taken both.
+/// D1, with the higher priority, holds both groups.
 fn two_groups() -> World {
     let mut world = World::new(&[D1, D2, WITNESS]);
     world.one_holder_only = false;
@@ -37,7 +37,7 @@ fn held(world: &mut World, node: NodeId) -> Vec<VipName> {
 }
 
 #[test]
-fn where_another_router_takes_one_group_this_node_leaves_all_and_takes_them_back_together() {
+fn losing_one_group_releases_all() {
     let mut world = two_groups();
     world.node(D2).cut = true;
     let better = || {
@@ -52,7 +52,7 @@ fn where_another_router_takes_one_group_this_node_leaves_all_and_takes_them_back
         Effect::Advertise { group, advertisement, .. } => Some((group.clone(), advertisement.priority)),
         _ => None,
     };
-    assert_eq!(world.node(D1).log.iter().rev().find_map(says), Some((web(), RESIGNS)), "others may take it at once");
+    assert_eq!(world.node(D1).log.iter().rev().find_map(says), Some((web(), RESIGNS)), "resigns so that others take over immediately");
     for _ in 0..10 {
         run(&mut world, 1000);
         world.event(D1, better());
@@ -65,11 +65,11 @@ fn where_another_router_takes_one_group_this_node_leaves_all_and_takes_them_back
 }
 
 #[test]
-fn where_one_group_cannot_be_held_none_is_and_that_is_said() {
+fn blocked_group_blocks_its_sync_group() {
     let mut world = two_groups();
     world.event(D1, LeaseEvent::Links([(db(), "eth0 has no carrier".to_owned())].into()));
     assert_eq!(held(&mut world, D1), []);
-    let why = "VIP group db, which moves with it, cannot be held here";
+    let why = "VIP group db in the same sync group cannot be held here";
     assert_eq!(world.node(D1).leases.obstacles(), [(db(), "eth0 has no carrier".to_owned()), (web(), why.to_owned())].into());
     run(&mut world, 5000);
     assert_eq!((held(&mut world, D1), held(&mut world, D2)), (vec![], vec![db(), web()]));
@@ -79,7 +79,7 @@ fn where_one_group_cannot_be_held_none_is_and_that_is_said() {
 }
 
 #[test]
-fn a_director_that_is_less_fit_for_one_group_leaves_all_to_a_fitter_one() {
+fn degradation_of_one_group_moves_all() {
     let mut world = two_groups();
     world.event(D1, LeaseEvent::Fitness([(db(), Fitness(500))].into()));
     run(&mut world, 5000);
