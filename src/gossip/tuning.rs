@@ -4,11 +4,11 @@ use super::settings::GossipSettings;
 use chitchat::{ChitchatConfig, ChitchatId, FailureDetectorConfig};
 use std::time::Duration;
 
-/// How long chitchat remembers a dead incarnation; it gossips it for half as long. Short, because
+/// Retention of a dead incarnation in chitchat, which gossips it for half as long. Short, because
 /// every agent start adds one and the digest of all must fit in a message, even if an agent crashes
 /// every second. The cluster view keeps last states instead.
 const DEAD_INCARNATION_KEPT: Duration = Duration::from_secs(120);
-/// How long a deleted key is remembered, so that the deletion reaches every peer.
+/// Retention of deleted keys, so that the deletion reaches every peer.
 const TOMBSTONE_KEPT: Duration = Duration::from_secs(60);
 /// Failure detector threshold, in mean heartbeat intervals. It amounts to four or five gossip
 /// intervals (measured with 2 to 12 nodes and redundant SYNs skipped). A higher value would keep

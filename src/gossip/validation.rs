@@ -61,7 +61,7 @@ const WORD_BYTES: usize = 16 << 20;
 /// Budget per entry, with long names and a long reason. Most take about 200 bytes, but tombstones
 /// linger.
 const ENTRY_BYTES: usize = 512;
-/// How far relayed numbers about this node may exceed its own. Larger than the lead that any peer
+/// Maximum lead of relayed numbers over this node's own. Larger than the lead that any peer
 /// in contact with it accepts.
 const OWN_STEP: u64 = 1 << 20;
 /// The validator's knowledge of all members.
@@ -69,7 +69,7 @@ const OWN_STEP: u64 = 1 << 20;
 pub struct Validation {
     me: ChitchatId,
     cluster_id: String,
-    /// How long chitchat may keep an incarnation without updates.
+    /// chitchat's retention of an incarnation without updates.
     kept: Duration,
     /// This node's own version and heartbeat.
     own: (u64, u64),

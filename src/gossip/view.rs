@@ -54,7 +54,7 @@ pub struct NodeState {
 pub struct NodeView {
     /// Its heartbeats are arriving.
     pub live: bool,
-    /// How often it came back after being unreachable for 3 s or more, counting from this agent's
+    /// Number of returns after being unreachable for 3 s or more, counting from this agent's
     /// start.
     pub returns: usize,
     /// `None` until its first state has arrived.

@@ -1,4 +1,4 @@
-//! Keeps the cluster's record of this node's address and zone equal to `agent.toml`.
+//! Keeps this node's registered address and zone in sync with `agent.toml`.
 
 use super::{
     clone_task::{CloneError, refuse_running_clone, remember_address},
@@ -28,30 +28,31 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// Between two attempts: the cluster may have no quorum now.
+/// Delay between attempts; the cluster may lack a quorum.
 const RETRY: Duration = Duration::from_secs(5);
-/// One attempt.
+/// Timeout per attempt.
 const ATTEMPT: Duration = Duration::from_secs(20);
-/// Between two rounds of a moved node's search for the others.
+/// Interval between a moved node's searches for the other members.
 const LOCATE_EVERY: Duration = Duration::from_secs(1);
-/// How long a moved node watches its former address. An original that was down while its clone
-/// started gets its place back in this time; later, the machine at the old address is the stale one.
+/// Time for which a moved node watches its old IP. An original that was down while its clone started
+/// regains its place within this time. After it, the machine at the old address is the stale one.
 const WATCH_FORMER: Duration = Duration::from_secs(3600);
 
 /// Runs until `shutdown`.
 ///
 /// # Errors
-/// This machine has turned out to be a clone. The worker ends, and the next one does not start a member.
+/// This machine is a clone. The worker exits, and its successor does not start a member.
 pub async fn run(config: Arc<AgentConfig>, raft: RaftNode, shutdown: CancellationToken) -> Result<(), CloneError> {
     let task = AddressUpdate { config, raft, displaced: Notify::new() };
-    // Every wait is cancel-safe: an unfinished request is made again at the next start.
+    // All waits are cancel-safe: an unfinished request is repeated at the next start.
     shutdown.run_until_cancelled(task.run()).await.unwrap_or(Ok(()))
 }
 
 struct AddressUpdate {
     config: Arc<AgentConfig>,
     raft: RaftNode,
-    /// The others have another address for this node than its own stale replica has.
+    /// Notified when other members have a different address for this node than its own stale
+    /// replica.
     displaced: Notify,
 }
 
@@ -64,7 +65,7 @@ impl AddressUpdate {
         if let Some(former) = former {
             refuse_running_clone(&self.config, &self.raft, former).await?;
         }
-        // Cancel-safe: only the watch ever ends, and the task with it.
+        // Cancel-safe: only the watch can finish, and it ends the task.
         tokio::select! {
             error = self.watch(former) => Err(error),
             _ = async { tokio::join!(self.locate(), self.register()) } => Ok(()),
@@ -86,7 +87,7 @@ impl AddressUpdate {
         pending().await
     }
 
-    /// Looks for the others while this node has moved or hears no leader.
+    /// Searches for the other members while this node has moved or has no quorum.
     async fn locate(&self) {
         let (mut locator, mut view) = (Locator::default(), self.raft.view());
         loop {
@@ -97,7 +98,7 @@ impl AddressUpdate {
                 if view.wait_for(|view| !view.quorum).await.is_err() {
                     return pending().await;
                 }
-                // Usually an election ends first.
+                // Give an election time to finish.
                 sleep(RETRY).await;
             }
             if has_moved || !view.borrow().quorum {
@@ -118,30 +119,30 @@ impl AddressUpdate {
             if self.record().is_none_or(|record| !differs(&record)) {
                 failures = 0;
                 if let Err(error) = remember_address(config) {
-                    tracing::warn!(error = with_sources(&error), "cannot note this node's address");
+                    tracing::warn!(error = with_sources(&error), "cannot record this node's address");
                 }
-                // Cancel-safe, both.
+                // Both arms are cancel-safe.
                 tokio::select! {
                     () = self.displaced.notified() => {}
                     Ok(_) = state.wait_for(|state| state.node_by_id(id).is_some_and(differs)) => {}
                 }
             }
             if lines.due(&(), "telling", BootClock.now()).is_some() {
-                tracing::info!(node = %config.node, address = %config.address, zone = ?config.zone, "telling the cluster the new address or zone of agent.toml");
+                tracing::info!(node = %config.node, address = %config.address, zone = ?config.zone, "registering the new address or zone from agent.toml");
             }
             let addr = self.parking_address().filter(|_| failures % 3 == 2).unwrap_or(config.address);
-            let told = timeout(ATTEMPT, self.tell(addr)).await.unwrap_or_else(|_| Err("it did not answer in time".to_owned()));
+            let told = timeout(ATTEMPT, self.tell(addr)).await.unwrap_or_else(|_| Err("timed out".to_owned()));
             failures = if told.is_ok() { 0 } else { failures.wrapping_add(1) };
             if let Some((why, times)) = told.err().and_then(|why| lines.due(&(), &why, BootClock.now()).map(|times| (why, times)))
             {
-                tracing::warn!(why, times, "the cluster does not know the new address or zone yet");
+                tracing::warn!(why, times, "the new address or zone is not registered yet");
             }
             sleep(RETRY).await;
         }
     }
 
-    /// Members that have swapped addresses would wait for each other for ever. Each frees its old
-    /// address by first moving to one that no machine has (RFC 2544, RFC 6666).
+    /// Members that have swapped addresses would deadlock. Each frees its old address by first
+    /// moving to a reserved one (RFC 2544, RFC 6666).
     fn parking_address(&self) -> Option<SocketAddr> {
         let (own, id) = (self.config.address, self.raft.id());
         self.raft.state().borrow().node_at(own.ip()).filter(|owner| owner.id != id && !own.ip().is_loopback())?;
@@ -153,27 +154,28 @@ impl AddressUpdate {
         Some(SocketAddr::new(ip, own.port()))
     }
 
-    /// Proposes the change if a leader reaches this node, and otherwise asks any member to pass it on.
+    /// Proposes the change if a leader is reachable, and otherwise asks any member to forward it.
     async fn tell(&self, addr: SocketAddr) -> Result<(), String> {
         let Self { config, raft, .. } = self;
-        let NodeRecord { name, roles, key, .. } = self.record().ok_or("this node is no member any more")?;
+        let NodeRecord { name, roles, key, .. } = self.record().ok_or("this node is no longer a member")?;
         let state = raft.state().borrow().clone();
         if state.nodes.len() > 1 && !raft.view().borrow().quorum {
-            // The likeliest first: after a renumbering, nobody answers at the recorded addresses.
+            // Try the likeliest addresses first: after a renumbering, the registered ones are dead.
             let likely = raft.directory().moved().into_values().chain(config.seeds.iter().copied());
             let mut seen = BTreeSet::from([config.address]);
             let seeds: Vec<SocketAddr> =
                 likely.chain(gossip_seeds(&state, &name, &[])).filter(|addr| seen.insert(*addr)).collect();
-            // The roles that the cluster granted are kept, whatever agent.toml asks for.
+            // Keep the roles that the cluster granted, whatever agent.toml requests.
             let settings = JoinSettings { roles, addr, ..join_settings(config, None)? };
             let mut view = raft.view();
-            // Cancel-safe, both: a join that is abandoned is harmless, and is proposed below.
+            // Both arms are cancel-safe: an abandoned join is harmless, and the change is proposed
+            // below.
             tokio::select! {
                 joined = join(&seeds, settings) => return joined.map(drop).map_err(|error| with_sources(&error)),
                 Ok(_) = view.wait_for(|view| view.quorum) => {}
             }
         }
-        let roles = self.record().ok_or("this node is no member any more")?.roles;
+        let roles = self.record().ok_or("this node is no longer a member")?.roles;
         let joining = Joining { name, roles, addr, zone: config.zone.clone(), key, keeps_id: true, token: None };
         raft.propose(Command::NodeJoined(joining), ATTEMPT).await.map(drop).map_err(|error| with_sources(&error))
     }

@@ -1,4 +1,4 @@
-//! Whether a node that asks is let in, and with which change: the leader's decision, from the state as it is. Pure.
+//! The leader's decision on a join request, as a pure function of the state.
 
 use super::request::{JoinRefusal, JoinRequest, VerifiedJoin, comma_separated};
 use crate::{
@@ -8,38 +8,33 @@ use crate::{
     rules::{ClusterState, Command, CommandRefusal, Joining, SecurityRefusal, security::TokenUse},
 };
 
-/// How old a signed request may be, and how far clocks may disagree. It bounds how long a member that passed a request on could use it again.
+/// Maximum age of a signed request, including clock skew. It bounds how long a forwarding member
+/// could replay it.
 const SIGNED_WITHIN_S: u64 = 3600;
 
-/// What the leader knows when it decides.
 pub struct AdmissionInput<'a> {
-    /// The state, no older than the last commit.
+    /// The state, including all committed entries.
     pub state: &'a ClusterState,
-    /// The request.
     pub join: &'a VerifiedJoin,
-    /// The asking node's certificate, where it has shown one to this node itself.
+    /// The requester's certificate, if it presented one directly to this node.
     pub certificate: Option<&'a Certificate>,
-    /// Whether the member that has the name is heard.
+    /// Tests whether a member is reachable.
     pub is_heard: &'a dyn Fn(&NodeRecord) -> bool,
-    /// Whether the member that has a name was let in a moment ago and has not been heard yet.
+    /// Tests whether a member was admitted recently and has not been seen yet.
     pub is_awaited: &'a dyn Fn(&NodeRecord) -> bool,
-    /// Unix seconds.
     pub now_unix_s: u64,
 }
 
-/// The leader's decision to let the node in.
+/// A decision to admit the node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Admission {
-    /// The node is a member already, with this number, and nothing has changed.
+    /// It is already a member with this ID, and nothing has changed.
     Is(NodeId),
-    /// The node is let in once this change is committed.
+    /// It becomes a member once this change is committed.
     Commit(Command),
 }
 
-/// Decides whether the node that asks is let in.
-///
-/// # Errors
-/// The reason why the node is not let in.
+/// Decides a join request.
 pub fn decide(asked: &AdmissionInput<'_>) -> Result<Admission, JoinRefusal> {
     let request = asked.join.request();
     check_form(asked, request)?;
@@ -54,8 +49,9 @@ pub fn decide(asked: &AdmissionInput<'_>) -> Result<Admission, JoinRefusal> {
         Some((_, id)) => Some(returning(namesake, request, *id)?),
         None => None,
     };
-    // The same address proves nothing: only the key does. Two nodes with the key at the same time are one too many.
-    // A member that is heard has not lost its log: a request without a log is then from a copy of its key, or of its machine.
+    // Only the key proves identity, not the address, and two live nodes cannot share it. A
+    // reachable member has not lost its log, so a request without a log comes from a copy of its
+    // key or machine.
     let is_another = |record: &NodeRecord| record.key != request.key || record.addr != request.addr;
     let is_taken = |record: &&NodeRecord| {
         ((asked.is_heard)(record) && (is_another(record) || request.known.is_none()))
@@ -74,7 +70,7 @@ pub fn decide(asked: &AdmissionInput<'_>) -> Result<Admission, JoinRefusal> {
     }
     let JoinRequest { name, addr, zone, key, .. } = request.clone();
     let joining = Joining { name, roles, addr, zone, key, keeps_id: returning.is_some(), token };
-    // The entry is checked again when it is applied. A change that is known to be refused then is not written.
+    // Checked again when the entry is applied; this only avoids writing a doomed entry.
     asked.state.check_joining(&joining).map_err(JoinRefusal::Refused)?;
     Ok(Admission::Commit(Command::NodeJoined(joining)))
 }
@@ -83,7 +79,7 @@ fn is_as_it_says(record: &NodeRecord, request: &JoinRequest, roles: &Roles) -> b
     record.addr == request.addr && record.zone == request.zone && record.roles == *roles
 }
 
-/// The checks that do not depend on the sender.
+/// Checks that do not depend on the sender.
 fn check_form(asked: &AdmissionInput<'_>, request: &JoinRequest) -> Result<(), JoinRefusal> {
     let AdmissionInput { state, now_unix_s, .. } = asked;
     if !is_plausible(request.addr) {
@@ -111,24 +107,26 @@ fn check_form(asked: &AdmissionInput<'_>, request: &JoinRequest) -> Result<(), J
     }
 }
 
-/// The member whose log the node has. The node must have that member's key as well: a log without the key is a copy.
+/// Finds the member whose log the node has. It must have that member's key too; a log without the
+/// key is a copy.
 fn returning<'a>(namesake: Option<&'a NodeRecord>, request: &JoinRequest, id: NodeId) -> Result<&'a NodeRecord, JoinRefusal> {
     let record = namesake.filter(|record| record.id == id).ok_or(JoinRefusal::Forgotten { id })?;
     if record.key == request.key { Ok(record) } else { Err(JoinRefusal::OtherKey { id }) }
 }
 
-/// What entitles the node to come in: its membership, its certificate (with an external CA), or its token. Gives the roles that it gets.
+/// Authorises the node by its membership, its external certificate or its token. Returns the roles
+/// that it gets.
 fn entitled(
     asked: &AdmissionInput<'_>,
     request: &JoinRequest,
     namesake: Option<&NodeRecord>,
 ) -> Result<(Roles, Option<TokenUse>), JoinRefusal> {
     if asked.state.security.is_foreign() {
-        // The certificate was checked and covers the roles, whatever roles the member had before.
+        // The certificate has been checked to cover the roles, which replace any earlier ones.
         return Ok((request.roles.clone(), None));
     }
     match namesake.filter(|record| record.key == request.key) {
-        // A member that asks again (its disk is empty, or an answer was lost) needs no token, and gets no more roles by asking.
+        // A member that rejoins (empty disk or lost response) needs no token and gains no roles.
         Some(record) => {
             check_roles(record, request)?;
             Ok((record.roles.clone(), None))
@@ -151,7 +149,7 @@ fn check_token(asked: &AdmissionInput<'_>, request: &JoinRequest) -> Result<Toke
     let id = asked.join.token().ok_or_else(no_token)?;
     let security = &asked.state.security;
     let token = security.tokens.get(&id).ok_or_else(|| refused(SecurityRefusal::NoSuchToken(id)))?;
-    // Only the holder of the token may learn whether it still counts.
+    // Verify first, so that only the token's holder learns whether it is still valid.
     if !asked.join.is_by(&token.key) {
         return Err(JoinRefusal::ForgedToken(id));
     }

@@ -1,4 +1,4 @@
-//! Letting nodes in: any member takes the request, the leader decides and commits, one at a time.
+//! Serves join requests. Any member accepts one; the leader decides and commits them one at a time.
 
 use super::{
     admission::{Admission, AdmissionInput, decide},
@@ -17,15 +17,12 @@ use crate::{
 use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
 
-/// How long a member tries to have a node let in. The node that asks waits a little longer.
+/// Timeout for getting a node admitted. The requester waits slightly longer.
 const ADMIT_DEADLINE: Duration = Duration::from_secs(10);
-/// The leader's answer takes this long at most: it waits for its turn, confirms that it leads, and commits.
+/// Timeout for the leader to take its turn, confirm its leadership and commit.
 const PASS_ON_DEADLINE: Duration = Duration::from_secs(8);
-/// Why this node has not let another one in.
 enum NotAdmitted {
-    /// The leader decided against it.
     No(JoinRefusal),
-    /// This node does not decide.
     NotLeader(Option<NodeId>),
 }
 
@@ -45,7 +42,7 @@ impl From<NotLeading> for NotAdmitted {
 }
 
 impl ClusterMember {
-    /// Lets a node in that asks this one: here when this node leads, else at the leader.
+    /// Admits a node, locally if this node leads and otherwise through the leader.
     pub(super) async fn admit(
         &self,
         join: &VerifiedJoin,
@@ -70,11 +67,11 @@ impl ClusterMember {
         }
     }
 
-    /// As [`Self::admit`], for a request that another member has passed on: this node decides it, or refuses.
+    /// Like [`Self::admit`], for a forwarded request, which is not forwarded again.
     pub(super) async fn admit_passed_on(&self, signed: SignedJoin) -> Result<JoinAccepted, JoinRefusal> {
         self.admit_here(&signed.verify()?, None).await.map_err(|not| match not {
             NotAdmitted::No(refusal) => refusal,
-            NotAdmitted::NotLeader(_) => JoinRefusal::NoQuorum(format!("{} does not lead any more", self.raft().id())),
+            NotAdmitted::NotLeader(_) => JoinRefusal::NoQuorum(format!("{} is no longer the leader", self.raft().id())),
         })
     }
 
@@ -84,7 +81,8 @@ impl ClusterMember {
             return no_quorum(format!("leader {leader} has no known address"));
         };
         if self.raft().published().borrow().state.security.authorities.issuing.is_none() {
-            // The leader decides by a certificate, and only the holder can show it.
+            // With an external CA the leader needs the certificate, which only its owner can
+            // present.
             return Err(JoinRefusal::AskLeader(addr));
         }
         match self.raft().peers().call(Some(leader), addr, signed, PASS_ON_DEADLINE).await {
@@ -96,7 +94,7 @@ impl ClusterMember {
 
     async fn admit_here(&self, join: &VerifiedJoin, certificate: Option<&Certificate>) -> Result<JoinAccepted, NotAdmitted> {
         let request = join.request();
-        // One request at a time: of two nodes with the same name, the second finds that the first is a member.
+        // One request at a time, so that the second of two nodes with the same name sees the first.
         let mut recent_admissions = self.recent_admissions().lock().await;
         self.raft().leads_and_knows().await?;
         let id = match self.decide(join, certificate, &recent_admissions)? {
@@ -131,11 +129,12 @@ impl ClusterMember {
         match self.raft().propose_here(change, self.raft().name()).await {
             Proposed::Done(applied) => match applied.result {
                 Ok(Some(id)) => Ok(id),
-                Ok(None) => no_quorum("no number was given"),
+                Ok(None) => no_quorum("no node ID was assigned"),
                 Err(refusal) => Err(JoinRefusal::Refused(refusal).into()),
             },
             Proposed::NotLeader { leader } => Err(NotAdmitted::NotLeader(leader)),
-            // If the entry was committed after all, the node is a member with this key when it asks again, and needs no token.
+            // If the entry was committed after all, the node's retry finds it a member and needs no
+            // token.
             Proposed::Unknown(why) | Proposed::Forbidden(why) => no_quorum(&why),
         }
     }

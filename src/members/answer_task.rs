@@ -1,4 +1,4 @@
-//! Answers requests to join, for a certificate, and for a CA's key; passes other questions to Raft and to the parcels.
+//! A member's RPC handler: serves join, certificate and CA key requests, and routes all others.
 
 use super::{
     message::{AuthorityKeyOf, CertifyRequest, Locate},
@@ -56,7 +56,7 @@ impl ClusterMember {
             | Topic::State
             | Topic::Locate
             | Topic::Handover
-            | Topic::ZeroCounters => Err(AnswerFrame::Failed("only members may ask that".to_owned())),
+            | Topic::ZeroCounters => Err(AnswerFrame::Failed("only members may make this request".to_owned())),
         }
     }
 
@@ -72,7 +72,7 @@ impl ClusterMember {
         }
         let status = status.map_err(|refusal| self.raft().refused(id, refusal))?;
         match question.topic {
-            // A member has passed this request on. It is answered here and is not passed on again.
+            // Forwarded by a member, so it is not forwarded again.
             Topic::Join => {
                 let signed: SignedJoin = question.read()?;
                 Ok(AnswerFrame::to::<SignedJoin>(&self.admit_passed_on(signed).await))
@@ -93,10 +93,10 @@ impl ClusterMember {
             {
                 Ok(self.visits().ask(question.clone()).await)
             }
-            Topic::SwitchOver | Topic::Handover => Err(AnswerFrame::Failed("only directors move vips".to_owned())),
-            Topic::ZeroCounters => Err(AnswerFrame::Failed("only directors zero counters".to_owned())),
+            Topic::SwitchOver | Topic::Handover => Err(AnswerFrame::Failed("only directors may move VIPs".to_owned())),
+            Topic::ZeroCounters => Err(AnswerFrame::Failed("only directors may reset counters".to_owned())),
             Topic::Raft | Topic::Propose | Topic::Voters | Topic::State => {
-                Err(AnswerFrame::Failed("this node's raft does not answer that".to_owned()))
+                Err(AnswerFrame::Failed("this node's raft does not handle this request".to_owned()))
             }
         }
     }
@@ -107,9 +107,9 @@ impl ClusterMember {
         AuthorityKeyOf(authority): &AuthorityKeyOf,
     ) -> Result<zeroize::Zeroizing<Vec<u8>>, String> {
         let PeerStatus::Member { record, director: true } = status else {
-            return Err("only directors have the ca's key".to_owned());
+            return Err("only directors may fetch the CA key".to_owned());
         };
-        tracing::info!(node = %record.name, %authority, "ca key given to a director");
+        tracing::info!(node = %record.name, %authority, "sent the CA key to a director");
         self.authority_key(authority)
     }
 }
@@ -129,14 +129,15 @@ async fn admit(
     };
     let refused = admitted.as_ref().err().filter(|refusal| !refusal.is_passing());
     if let Some(reason) = refused.filter(|_| caller.limits.failed(caller.from.ip())) {
-        let node = name.as_ref().map_or("(not proved)", |name| name.as_str());
-        tracing::warn!(node, from = %caller.from, %reason, "node not let in");
+        let node = name.as_ref().map_or("(unverified)", |name| name.as_str());
+        tracing::warn!(node, from = %caller.from, %reason, "join request rejected");
     }
     admitted
 }
 
 async fn certify(member: &ClusterMember, caller: &Caller, csr: &[u8]) -> Result<Vec<Vec<u8>>, CertifyRefusal> {
-    // A member whose certificate is not trusted fails at every connection; this request is all it needs.
+    // Exempt members from the rate limit: one with an untrusted certificate fails every connection,
+    // and needs this request to recover.
     let is_members = member.raft().directory().is_members(caller.from.ip());
     if let Some(wait) = caller.limits.wait(caller.from.ip()).filter(|_| !is_members) {
         return Err(CertifyRefusal::TooOften { wait_s: rounded_up(wait) });
@@ -145,7 +146,7 @@ async fn certify(member: &ClusterMember, caller: &Caller, csr: &[u8]) -> Result<
     if let Err(reason @ (CertifyRefusal::NoMember | CertifyRefusal::Request(_))) = &certified
         && caller.limits.failed(caller.from.ip())
     {
-        tracing::warn!(from = %caller.from, %reason, "certificate not signed");
+        tracing::warn!(from = %caller.from, %reason, "certificate request rejected");
     }
     certified
 }

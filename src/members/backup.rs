@@ -1,4 +1,4 @@
-//! The backup file: the replicated state and the CA keys, under a checksum. Pure.
+//! The backup file: the replicated state and the CA keys, under a checksum.
 //!
 //! | bytes | content |
 //! |---|---|
@@ -6,7 +6,7 @@
 //! | 32 | SHA-256 of the rest |
 //! | the rest | [`Stored`], in the project's codec |
 //!
-//! The state is a Raft snapshot, which names its level, so every later release reads it.
+//! The state is a Raft snapshot, which records its level, so every later release can read it.
 
 use crate::{
     link::{
@@ -21,21 +21,19 @@ use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-/// The largest snapshot, and room for a few keys.
+/// The largest snapshot plus a few keys.
 pub const MAX_BACKUP_BYTES: usize = 33 << 20;
 const MAGIC: &[u8] = b"lvs-agent backup ";
 const FORMAT: &[u8] = b"1\n";
 
-/// Everything that is needed to rebuild a cluster.
+/// Everything needed to rebuild a cluster.
 #[derive(Debug)]
 pub struct Backup {
-    /// The director that made it.
+    /// The director that wrote it.
     pub made_by: NodeName,
-    /// When, in Unix seconds.
     pub made_unix_s: u64,
-    /// The last log entry in it.
     pub position: LogPosition,
-    /// Rules, members, drains and overrides, tokens, identities, gossip keys.
+    /// Configuration, members, drains and overrides, tokens, identities and gossip keys.
     pub state: ClusterState,
     /// The cluster's CAs with their private keys; none with an external CA.
     pub authorities: Vec<Authority>,
@@ -53,13 +51,11 @@ struct Stored {
     authority_keys: Vec<Zeroizing<Vec<u8>>>,
 }
 
-/// Why some bytes are no usable backup. Each text follows the file's name.
+/// Errors reading a backup. Each message is worded to follow the file name.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
-    /// Another kind of file.
     #[error("is not a backup: `lvs-agent backup FILE` writes one, and a cluster file is for `lvs-agent apply`")]
     NotABackup,
-    /// Cut short or changed.
     #[error("does not match its checksum: it is incomplete or was changed, so use another copy")]
     Checksum,
     /// Intact, but not readable by this build.

@@ -1,4 +1,9 @@
-//! Certificates and the CA's key between members: directors that have the key sign for every member; other directors fetch it.
+//! Certificate signing and CA key distribution. Directors with the key sign for every member; other
+//! directors fetch the key.
+//!
+//! A director signs for whoever proves possession of a member's registered key, with or without a
+//! valid certificate. Joining, renewal, role changes, CA rotation and returning after expiry all
+//! use this one path.
 
 use super::{
     message::{AuthorityKeyOf, CertifyRequest},
@@ -22,42 +27,37 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::time::timeout;
 use zeroize::Zeroizing;
 
-/// Deadline for one director's answer.
+/// Timeout per director.
 const DIRECTOR_DEADLINE: Duration = Duration::from_secs(5);
-/// How long a director waits for the entry that admits the asking node: it may not have applied that entry yet.
+/// Timeout for a director to apply the entry that admitted the requester.
 const ARRIVAL_DEADLINE: Duration = Duration::from_secs(3);
-/// Longest certificate request: one key, a short subject.
+/// Size limit of a certificate request: one key and a short subject.
 const MAX_CSR_BYTES: usize = 2 << 10;
 
-/// Why there is no certificate, or no CA key.
+/// Errors obtaining a certificate or a CA key.
 #[derive(Debug, thiserror::Error)]
 pub enum CertifyError {
-    /// The cluster has no CA, or not that one, as far as this node knows.
-    #[error("this node knows no such ca")]
+    #[error("this node does not know that CA")]
     NoAuthority,
-    /// This node knows no other director.
     #[error("no other director is known")]
     NoDirector,
-    /// This node's TLS settings cannot be used.
-    #[error("no director can be asked: {0}")]
+    /// This node's TLS settings are invalid.
+    #[error("cannot contact any director: {0}")]
     Tls(String),
     /// Every director failed or refused.
-    #[error("no director answered the request: {0}")]
+    #[error("no director fulfilled the request: {0}")]
     Tried(String),
-    /// A director signs with a CA that this node does not trust.
-    #[error("{director} signs with ca {authority}, which this node does not trust")]
+    #[error("{director} signs with CA {authority}, which this node does not trust")]
     Untrusted {
-        /// Who.
         director: NodeName,
-        /// The CA.
         authority: Fingerprint,
     },
 }
 
-/// A signed certificate with the CA certificates that are sent after it (DER, leaf first), and the content of the leaf.
+/// A certificate chain (DER, leaf first) and its parsed leaf.
 pub(super) type SignedChain = (Vec<Vec<u8>>, Certificate);
 
-/// A director and where it is.
+/// A director's identity and address.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DirectorAt {
     name: NodeName,
@@ -78,13 +78,14 @@ impl From<&BootstrapPeer> for DirectorAt {
 }
 
 impl ClusterMember {
-    /// Has a certificate signed for this node's key: by this node, if it has the issuing CA's key, else by a director that has the key. Gives the
-    /// certificate and the CA certificates that are sent after it (DER). It works without a certificate that other nodes accept: at first, and when
-    /// the last one has ended. `ahead`: CAs (DER) that are trusted although this node's state, which is behind, does not know them. The node then
-    /// does not sign for itself, because it would use a CA of the past.
+    /// Obtains a certificate chain (DER) for this node's key, signing locally if it has the issuing
+    /// CA's key and otherwise asking a director. No valid certificate is needed.
+    ///
+    /// The last argument lists trusted CAs that the lagging local state does not know yet. If there
+    /// are any, the node does not sign for itself, because it would use an outdated CA.
     ///
     /// # Errors
-    /// No director signs now. The caller tries again.
+    /// No director can sign now. The caller retries.
     pub async fn request_certificate(&self, csr: Vec<u8>, ahead: &[Vec<u8>]) -> Result<Vec<Vec<u8>>, CertifyError> {
         if ahead.is_empty()
             && let Ok(chain) = self.certify(&csr).await
@@ -101,9 +102,9 @@ impl ClusterMember {
         }
     }
 
-    /// After a recovery, the only director may be a machine that this node's state does not know,
-    /// and a node whose certificate has expired cannot be sent a newer state. That director is at
-    /// a former one's address, or is one of the machines that keep connecting.
+    /// After a recovery, the only director may be unknown to this node, and a node with an expired
+    /// certificate cannot receive a newer state. That director is either at a former director's
+    /// address or among the unknown callers.
     async fn ask_unknown_directors(&self, state: &ClusterState, trusted: Vec<Vec<u8>>, csr: Vec<u8>) -> Option<Vec<Vec<u8>>> {
         let key = authority::requested_key(&csr).ok()?;
         let peers = Peers::of_stranger(Credentials::new(None, Trust::Authorities(trusted.clone())).ok()?);
@@ -114,10 +115,11 @@ impl ClusterMember {
         answers.into_iter().flatten().flatten().find(|chain| believed(chain, key, &trusted).is_ok())
     }
 
-    /// Fetches a CA's private key (PKCS#8) from another director. It fits the certificate that the cluster trusts.
+    /// Fetches a CA's private key (PKCS#8) from another director, and checks it against the trusted
+    /// certificate.
     ///
     /// # Errors
-    /// No director gives it: none has it, none is reached, or this node is no director.
+    /// No reachable director has it, or this node is not a director.
     pub async fn fetch_authority(&self, fingerprint: Fingerprint) -> Result<Zeroizing<Vec<u8>>, CertifyError> {
         let state = self.raft().published().borrow().state.clone();
         let certificate = state.security.authorities.trusted.get(&fingerprint).ok_or(CertifyError::NoAuthority)?;
@@ -139,7 +141,7 @@ impl ClusterMember {
         Err(none_did(tried))
     }
 
-    /// Before this node has a state, any of its bootstrap peers may be a director.
+    /// Until the state has arrived, any bootstrap peer may be a director.
     fn other_directors(&self, state: &ClusterState) -> Vec<DirectorAt> {
         let me = self.raft().id();
         if state.nodes.is_empty() {
@@ -148,7 +150,7 @@ impl ClusterMember {
         state.directors().filter(|node| node.id != me).map(DirectorAt::from).collect()
     }
 
-    /// Signs a certificate request that is made with a member's key.
+    /// Signs a certificate request for a member's key.
     pub(super) async fn certify(&self, csr: &[u8]) -> Result<Vec<Vec<u8>>, CertifyRefusal> {
         if csr.len() > MAX_CSR_BYTES {
             return Err(CertifyRefusal::Request("the certificate request is too long".to_owned()));
@@ -180,7 +182,7 @@ impl ClusterMember {
         match certificate.map(|certificate| files::authority(self.data_dir(), certificate)) {
             Some(Ok(Some(authority))) => Ok(authority),
             Some(Err(error)) => {
-                tracing::error!(%error, "ca key cannot be used");
+                tracing::error!(%error, "the CA key cannot be used");
                 Err(self.not_here(&state))
             }
             Some(Ok(None)) | None => Err(self.not_here(&state)),
@@ -195,17 +197,17 @@ impl ClusterMember {
     pub(super) fn authority_key(&self, fingerprint: &Fingerprint) -> Result<Zeroizing<Vec<u8>>, String> {
         let state = self.raft().published().borrow().state.clone();
         let certificate =
-            state.security.authorities.trusted.get(fingerprint).ok_or_else(|| format!("no ca {fingerprint} is trusted"))?;
+            state.security.authorities.trusted.get(fingerprint).ok_or_else(|| format!("CA {fingerprint} is not trusted"))?;
         match files::authority(self.data_dir(), certificate) {
             Ok(Some(authority)) => Ok(authority.pkcs8()),
-            Ok(None) => Err(format!("the key of ca {fingerprint} is not here")),
+            Ok(None) => Err(format!("this node does not have the key of CA {fingerprint}")),
             Err(error) => Err(error.to_string()),
         }
     }
 }
 
-/// Asks one director after the other to sign, and takes the first good answer: the chain, and the content of its leaf. The answer must be signed
-/// by one of the `trusted` CAs and be valid by this machine's clock.
+/// Asks each director in turn and returns the first chain that is signed by a `trusted` CA and
+/// valid by the local clock.
 pub(super) async fn ask_directors(
     directors: &[DirectorAt],
     trusted: Vec<Vec<u8>>,
@@ -242,16 +244,16 @@ pub(super) async fn ask_directors(
     }
 }
 
-/// The content of a chain's leaf, if the leaf is for this key, signed by a trusted CA, and valid now.
+/// Returns the chain's leaf if it is for `key`, signed by a trusted CA, and currently valid.
 pub(super) fn believed(chain: &[Vec<u8>], key: PublicKey, trusted: &[Vec<u8>]) -> Result<Certificate, String> {
     let leaf = chain.first().and_then(|der| Certificate::parse(der).ok());
-    let leaf = leaf.filter(|leaf| leaf.key == Some(key)).ok_or("its answer is no certificate for this node's key")?;
-    // A director whose clock is wrong makes certificates that are not valid now.
-    tls::verify(chain, trusted, BootClock.unix_now().as_secs()).map_err(|why| format!("its certificate is of no use: {why}"))?;
+    let leaf = leaf.filter(|leaf| leaf.key == Some(key)).ok_or("the response is not a certificate for this node's key")?;
+    // A director with a wrong clock issues certificates that are not valid now.
+    tls::verify(chain, trusted, BootClock.unix_now().as_secs()).map_err(|why| format!("the issued certificate is unusable: {why}"))?;
     Ok(leaf)
 }
 
-/// The CA that signed a chain, if it is not one of these.
+/// The chain's issuer, if it is not trusted.
 fn stranger(chain: &[Vec<u8>], trusted: &[Vec<u8>]) -> Option<Fingerprint> {
     chain.get(1).filter(|ca| !trusted.contains(ca)).map(|ca| crate::link::fingerprint::fingerprint(ca))
 }

@@ -1,7 +1,7 @@
-//! Tells a cloned machine from one that has moved, and keeps the clone out of the cluster.
+//! Distinguishes a cloned machine from a moved one, and keeps clones out of the cluster.
 //!
-//! Both have a member's keys at a new address. But a clone's original still answers at the old one.
-//! A machine that has seen that leaves a marker file, so it stays out while the original reboots.
+//! Both have a member's keys at a new address, but a clone's original still responds at the old
+//! one. A detected clone writes a marker file, so it stays out while the original reboots.
 
 use super::message::Locate;
 use crate::{
@@ -18,36 +18,28 @@ use std::{
     time::Duration,
 };
 
-/// How long the original has to answer.
+/// Timeout for probing the original.
 const PROBE_DEADLINE: Duration = Duration::from_secs(1);
 const MAX_FILE_BYTES: u64 = 128;
 
-/// Why this machine must not run as the member whose data it has.
 #[derive(Debug, thiserror::Error)]
 pub enum CloneError {
-    /// It is a clone.
     #[error(
-        "this machine is a clone of {name}, which was found running at {original}. To make it a node of its own: stop the agent, empty {}, set another `node` in agent.toml, start the agent and run `lvs-agent join`. If it shall replace the original: shut that down, then delete {}",
+        "this machine is a clone of {name}, which was found running at {original}. To make it a separate node: stop the agent, empty {}, set another `node` in agent.toml, start the agent and run `lvs-agent join`. To replace the original: shut the original down, then delete {}",
         data_dir.display(),
         data_dir.join(files::CLONE_MARKER).display()
     )]
     Cloned {
-        /// The member.
         name: NodeName,
-        /// Where the original was found.
         original: SocketAddr,
-        /// This machine's data directory.
         data_dir: PathBuf,
     },
-    /// A file of the data directory.
     #[error(transparent)]
     File(#[from] FileFault),
 }
 
-/// Runs before Raft starts: the clone of a sole voter would elect itself.
-///
-/// # Errors
-/// This machine is a clone.
+/// Fails if this machine is a clone. Must run before Raft starts, because the clone of a sole voter
+/// would elect itself.
 pub async fn refuse_clone(config: &AgentConfig, credentials: &Credentials) -> Result<(), CloneError> {
     if let Some(original) = read_address(&config.data_dir.join(files::CLONE_MARKER))? {
         return Err(cloned(config, original));
@@ -60,10 +52,7 @@ pub async fn refuse_clone(config: &AgentConfig, credentials: &Credentials) -> Re
     }
 }
 
-/// The same check for a running member, which may reach itself through its former address.
-///
-/// # Errors
-/// This machine is a clone.
+/// The same check for a running member, which may reach itself through its old address.
 pub(super) async fn refuse_running_clone(config: &AgentConfig, raft: &RaftNode, former: SocketAddr) -> Result<(), CloneError> {
     match raft.peers().call_at(Some(raft.id()), former, &Locate { addr: config.address }, PROBE_DEADLINE).await {
         Ok((answer, _)) if answer.addr != config.address => Err(mark(config, former)),
@@ -71,7 +60,7 @@ pub(super) async fn refuse_running_clone(config: &AgentConfig, raft: &RaftNode, 
     }
 }
 
-/// Notes that the cluster knows this node at its configured address.
+/// Records that this node is registered at its configured address.
 pub(super) fn remember_address(config: &AgentConfig) -> Result<(), FileFault> {
     let path = config.data_dir.join(files::ADDRESS);
     if read_address(&path)? == Some(config.address) { Ok(()) } else { write_address(&path, config.address) }

@@ -13,7 +13,7 @@ const EVERY: Duration = Duration::from_secs(5);
 
 /// Runs until `shutdown`.
 pub async fn run(raft: RaftNode, shutdown: CancellationToken) {
-    // Cancel-safe: a removal that was not committed is found again.
+    // Cancel-safe: an uncommitted removal is found again.
     shutdown.run_until_cancelled(expire(&raft)).await;
     shutdown.cancelled().await;
 }
@@ -32,7 +32,7 @@ async fn expire(raft: &RaftNode) {
     }
 }
 
-/// Directors and witnesses are never removed by themselves.
+/// Directors and witnesses never expire.
 fn expired(state: &ClusterState, silent_for: &BTreeMap<NodeName, Duration>) -> Vec<NodeName> {
     let Some(limit) = state.rules.remove_servers_after else { return Vec::new() };
     let servers = state.nodes.values().filter(|node| node.roles.iter().all(|role| role == Role::RealServer));
@@ -45,7 +45,7 @@ mod tests {
     use crate::rules::fixture::{cluster, name};
 
     #[test]
-    fn only_real_servers_expire_and_only_after_the_limit() {
+    fn only_real_servers_expire_after_the_limit() {
         let (mut state, minutes) = (cluster(), |n: u64| Duration::from_secs(60 * n));
         let silent = BTreeMap::from([(name("d1"), minutes(99)), (name("r1"), minutes(10)), (name("r2"), minutes(9))]);
         assert_eq!(expired(&state, &silent), []);

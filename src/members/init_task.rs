@@ -1,4 +1,5 @@
-//! Founds a cluster: its CA, its first gossip key, and a log with this node as its one voter.
+//! Founds a cluster: creates its CA, its first gossip key and a log with this node as the only
+//! voter.
 
 use super::io::identity::{IdentityError, NodeIdentity};
 use crate::{
@@ -26,101 +27,83 @@ use std::{
 };
 use zeroize::Zeroize;
 
-/// The founder's number.
+/// The founder's node ID.
 const FIRST: NodeId = NodeId(1);
-/// The first token is for the nodes that are set up now: it lasts an hour, for any number of nodes.
+/// The first token is for the initial setup: it lasts an hour and admits up to 16 nodes.
 const TOKEN_LIFETIME: Duration = Duration::from_secs(3600);
 const TOKEN_USES: u32 = 16;
 
-/// The first node of a cluster.
+/// Settings of a cluster's first node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct InitSettings {
-    /// Where its files will be.
     pub data_dir: PathBuf,
-    /// Its name.
     pub name: NodeName,
-    /// Its roles.
     pub roles: Roles,
-    /// Its gossip and Raft address.
+    /// The gossip and Raft address.
     pub addr: SocketAddr,
-    /// What fails together with it.
     pub zone: Option<ZoneName>,
-    /// The cluster's rhythm.
     pub timing: TimingProfile,
-    /// The cluster uses an external CA: it makes no certificates and no tokens.
+    /// Use an external CA. The cluster then issues no certificates or tokens.
     pub external: bool,
-    /// The level to begin at.
+    /// The initial cluster level.
     pub level: Level,
 }
 
-/// A cluster that was made.
 #[derive(Debug)]
 pub struct FoundedCluster {
-    /// The first node in it.
+    /// The founder's identity.
     pub identity: NodeIdentity,
-    /// The join token for the other nodes, and the record of it that the cluster keeps.
+    /// The first join token, and the cluster's record of it.
     pub token: Option<(JoinToken, Token)>,
 }
 
-/// Why no cluster was founded.
 #[derive(Debug, thiserror::Error)]
 pub enum InitError {
-    /// The node is in a cluster.
-    #[error("this node is {id} of cluster {cluster_id} already: move {} away to found another cluster", data_dir.display())]
+    /// The node already belongs to a cluster.
+    #[error("this node is {id} of cluster {cluster_id} already: move {} away to create another cluster", data_dir.display())]
     Member {
-        /// Its data directory.
         data_dir: PathBuf,
-        /// Its cluster.
         cluster_id: String,
-        /// Its number.
         id: NodeId,
     },
-    /// The node is no director: no member would have the CA's key, so no node could get a certificate.
+    /// The founder must be a director, or no member would have the CA key.
     #[error(
-        "{name} is no director: agent.toml says `roles = [{}]`, and a cluster without a director can do nothing and let nobody in; run `lvs-agent init` on a director, or add \"director\" to `roles` in agent.toml, restart the agent and run it again",
+        "{name} is not a director: agent.toml has `roles = [{}]`, and a cluster without a director cannot be changed or admit nodes; run `lvs-agent init` on a director, or add \"director\" to `roles` in agent.toml, restart the agent and try again",
         quoted(roles)
     )]
     NoDirector {
-        /// This node.
         name: NodeName,
-        /// What it would be.
         roles: Roles,
     },
-    /// The data directory cannot be made.
     #[error("cannot create the data directory {}", data_dir.display())]
     DataDir {
-        /// Which.
         data_dir: PathBuf,
-        /// Why.
         #[source]
         source: io::Error,
     },
-    /// No log.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// No identity.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// No keys, no certificate.
     #[error(transparent)]
     Keys(#[from] FileError),
-    /// The CA does not sign.
     #[error(transparent)]
     Authority(#[from] AuthorityError),
-    /// The first entries were not written.
     #[error(transparent)]
     Log(#[from] FoundError),
 }
 
-/// As agent.toml has them.
+/// Formats roles as in agent.toml.
 fn quoted(roles: &Roles) -> String {
     roles.iter().map(|role| format!("\"{role}\"")).collect::<Vec<_>>().join(", ")
 }
 
-/// Founds a cluster with this node, a director, as its first member. Its Raft can be started afterwards.
+/// Founds a cluster with this node, a director, as its first member. Raft can be started
+/// afterwards.
 ///
 /// # Errors
-/// The data directory has data already, the node is no director, or the disk fails. Nothing is left behind then.
+/// The data directory is in use, the node is not a director, or the disk fails. Nothing is left
+/// behind.
 pub async fn init(settings: InitSettings) -> Result<FoundedCluster, InitError> {
     let data_dir = settings.data_dir.clone();
     if let Some(NodeIdentity { cluster_id, node_id, .. }) = NodeIdentity::load(&data_dir)? {
@@ -136,14 +119,14 @@ pub async fn init(settings: InitSettings) -> Result<FoundedCluster, InitError> {
     let identity = NodeIdentity { cluster_id, node_id: FIRST, name: name.clone(), timing: *timing, bootstrap_peers: Vec::new() };
     let founded = found(&settings, &identity).await;
     if founded.is_err() {
-        // The log was made a moment ago, and no other node knows of it.
+        // Safe to discard: the log is new and no other node knows of it.
         let _ = discard_log(&data_dir);
         let _ = files::forget(&data_dir);
     }
     Ok(FoundedCluster { identity, token: founded? })
 }
 
-/// Makes the data directory, which only its owner can read.
+/// Creates the data directory with mode 0700.
 pub(super) fn create_data_dir(data_dir: &Path) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(data_dir)
 }
@@ -161,7 +144,7 @@ async fn found(settings: &InitSettings, identity: &NodeIdentity) -> Result<Optio
     Ok(token)
 }
 
-/// The cluster's CA, on the disk, with this node's certificate from it.
+/// Generates and stores the CA and this node's certificate.
 fn make_authority(settings: &InitSettings, identity: &NodeIdentity, key: &NodeKey) -> Result<Authority, InitError> {
     let now = BootClock.unix_now();
     let authority = Authority::make(&identity.cluster_id, now);
@@ -179,7 +162,7 @@ fn first_token(settings: &InitSettings, authority: &Authority) -> (JoinToken, To
     let token = JoinToken::make(authority.fingerprint());
     let known = Token {
         key: token.public(),
-        roles: Roles::new(Role::ALL).expect("all roles are some"),
+        roles: Roles::new(Role::ALL).expect("the list of roles is not empty"),
         uses_left: TOKEN_USES,
         expires_unix_s: (BootClock.unix_now() + TOKEN_LIFETIME).as_secs(),
         made_by: settings.name.clone(),
@@ -212,7 +195,7 @@ fn first_entries(
 
 fn gossip_key() -> Secret {
     let mut bytes = [0; 32];
-    SystemRandom::new().fill(&mut bytes).expect("the kernel gives randomness");
+    SystemRandom::new().fill(&mut bytes).expect("the system RNG works");
     let key = Secret::new(bytes);
     bytes.zeroize();
     key

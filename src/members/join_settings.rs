@@ -1,4 +1,4 @@
-//! The settings of a join, from agent.toml: what the node asks for, and which addresses it asks.
+//! Builds join settings and seed lists from agent.toml.
 
 use super::{join_task::JoinSettings, renewal_task};
 use crate::{
@@ -10,7 +10,7 @@ use crate::{
 };
 use std::{collections::BTreeSet, net::SocketAddr};
 
-/// The credentials that agent.toml's `[tls]` names, if the certificate is this node's.
+/// Loads the credentials from `[tls]` in agent.toml, if set, and checks that they are this node's.
 pub fn external(config: &AgentConfig) -> Result<Option<Credentials>, String> {
     let credentials = config.tls.as_ref().map(|tls| {
         let (presented, trust) = renewal_task::external(config, tls, Some(&config.roles))?;
@@ -19,7 +19,6 @@ pub fn external(config: &AgentConfig) -> Result<Option<Credentials>, String> {
     credentials.transpose()
 }
 
-/// The join settings of this node, from its configuration.
 pub fn join_settings(config: &AgentConfig, token: Option<JoinToken>) -> Result<JoinSettings, String> {
     Ok(JoinSettings {
         data_dir: config.data_dir.clone(),
@@ -34,7 +33,7 @@ pub fn join_settings(config: &AgentConfig, token: Option<JoinToken>) -> Result<J
     })
 }
 
-/// Where to find the cluster: the configured seeds and every other member.
+/// The configured seeds plus all other members.
 pub fn gossip_seeds(state: &ClusterState, me: &NodeName, configured: &[SocketAddr]) -> BTreeSet<SocketAddr> {
     let members = state.nodes.values().filter(|node| node.name != *me).map(|node| node.addr);
     configured.iter().copied().chain(members).collect()
@@ -49,7 +48,7 @@ mod tests {
     };
 
     #[test]
-    fn seeds_are_the_configured_ones_and_every_other_member() {
+    fn seeds_include_configured_and_other_members() {
         let seeds = |state: &ClusterState, configured: &[SocketAddr]| {
             gossip_seeds(state, &name("d1"), configured).iter().map(ToString::to_string).collect::<Vec<_>>()
         };
@@ -57,7 +56,7 @@ mod tests {
         let known: SocketAddr = (host(12), 7420).into();
         let members = ["192.0.2.12:7420", "192.0.2.21:7420", "192.0.2.22:7420"];
         assert_eq!(seeds(&cluster(), &[]), members);
-        assert_eq!(seeds(&cluster(), &[known]), members, "a configured member is asked once");
+        assert_eq!(seeds(&cluster(), &[known]), members, "a configured member appears once");
         assert_eq!(seeds(&cluster(), &[elsewhere]), [&members[..], &["192.0.2.50:7420"]].concat());
         assert_eq!(seeds(&ClusterState::default(), &[elsewhere]), ["192.0.2.50:7420"]);
         let mut left = cluster();

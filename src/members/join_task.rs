@@ -1,4 +1,5 @@
-//! Joins a cluster: asks any member to let this node in, asks a director for a certificate, and stores the answers.
+//! Joins a cluster: requests admission from any member, obtains a certificate from a director, and
+//! stores both.
 
 use super::{
     certify_task::{CertifyError, DirectorAt, SignedChain, ask_directors},
@@ -23,135 +24,111 @@ use crate::{
 };
 use std::{collections::VecDeque, fmt, io, net::SocketAddr, path::PathBuf, time::Duration};
 
-/// The deadline for a seed's answer. It is longer than the seed waits for a leader.
+/// Timeout per seed. Longer than the seed's own wait for a leader.
 const SEED_DEADLINE: Duration = Duration::from_secs(12);
-/// How often a seed may refer this node to another seed.
+/// Maximum number of redirects to the leader.
 const REDIRECTS: usize = 3;
 
-/// A node that wants to become a member, or is one and tells what has changed.
+/// Settings for joining, or for a member that reports a new address or zone.
 pub struct JoinSettings {
-    /// Where its files are, or will be.
     pub data_dir: PathBuf,
-    /// Its name.
     pub name: NodeName,
-    /// The roles it wants.
+    /// The requested roles.
     pub roles: Roles,
-    /// Its gossip and Raft address.
+    /// The gossip and Raft address.
     pub addr: SocketAddr,
-    /// What fails together with it.
     pub zone: Option<ZoneName>,
-    /// The agent's version.
     pub version: String,
-    /// The profile it insists on; `None`: whatever the cluster has.
+    /// The required timing profile; `None` accepts the cluster's.
     pub timing: Option<TimingProfile>,
-    /// The join token. A member that comes back with its key needs none.
+    /// Not needed by a member that returns with its key.
     pub token: Option<JoinToken>,
-    /// The certificate that the node presents and the CAs that it trusts, with an external CA.
+    /// The credentials from an external CA, if one is used.
     pub external: Option<Credentials>,
 }
 
-/// Why the node is no member.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
-    /// No seed was given.
-    #[error("no seed is given: name the address of a member, as in `lvs-agent join 10.0.0.1:7400`")]
+    #[error("no seed given: pass the address of a member, as in `lvs-agent join 10.0.0.1:7400`")]
     NoSeed,
-    /// The node has neither a token nor a trusted CA, so nothing proves the cluster to it.
+    /// The node has neither a token nor a trusted CA, so it cannot authenticate the cluster.
     #[error(
-        "a node that is no member needs a token: run `lvs-agent token create` on a director, and here `lvs-agent join SEED --token T`; where certificates come from a ca of your own, it needs `[tls]` in agent.toml instead"
+        "a new node needs a token: run `lvs-agent token create` on a director, then `lvs-agent join SEED --token T` here; with an external CA, set `[tls]` in agent.toml instead"
     )]
     NoToken,
-    /// No seed answered.
     #[error("no seed answered: {}; {UNREACHABLE_HINT}", TriedSeeds(tried))]
     Unreachable {
-        /// Each seed and what came of it.
+        /// Each seed with its error.
         tried: Vec<(SocketAddr, String)>,
     },
-    /// Some seeds answered, but could not let a node in now.
+    /// Some seeds responded but cannot admit nodes now.
     #[error(
-        "no seed could let this node in now: {}; try again when the cluster has a leader (`lvs-agent status` on a member)",
+        "no seed can admit this node now: {}; try again when the cluster has a leader (`lvs-agent status` on a member)",
         TriedSeeds(tried)
     )]
     NotNow {
-        /// Each seed and what came of it.
+        /// Each seed with its error.
         tried: Vec<(SocketAddr, String)>,
     },
-    /// The seeds are of another cluster than the token, or have replaced the CA that this node trusts.
-    #[error("no seed has shown the ca of the cluster that {}: {}; {}", if *with_token { "the token is for" } else { "this node was in" }, TriedSeeds(tried), untrusted_hint(*with_token))]
+    /// The seeds are not in the token's cluster, or have replaced the CA that this node trusts.
+    #[error("no seed presented the CA of the cluster that {}: {}; {}", if *with_token { "the token is for" } else { "this node was in" }, TriedSeeds(tried), untrusted_hint(*with_token))]
     Untrusted {
-        /// The node trusts by a token.
+        /// The expected CA came from a token.
         with_token: bool,
-        /// Each seed and what came of it.
+        /// Each seed with its error.
         tried: Vec<(SocketAddr, String)>,
     },
-    /// The seed has another protocol version.
-    #[error("{seed} does not talk to this node: {refusal}")]
+    #[error("{seed} is incompatible with this node: {refusal}")]
     WrongVersion {
-        /// Which seed.
         seed: SocketAddr,
-        /// Its words.
         refusal: HelloRefusal,
     },
-    /// A seed refused the request.
-    #[error("{seed} does not let this node in: {refusal}")]
+    #[error("{seed} refused to admit this node: {refusal}")]
     Refused {
-        /// Which seed.
         seed: SocketAddr,
-        /// Its words.
         refusal: JoinRefusal,
     },
-    /// The cluster has let the node in, but it has no certificate yet.
-    #[error("this node was let in, but has no certificate yet: {why}; {}", certificate_hint(why))]
+    #[error("this node was admitted, but has no certificate yet: {why}; {}", certificate_hint(why))]
     NoCertificate {
-        /// What the directors said.
         why: CertifyError,
     },
-    /// The certificate contradicts the seed's answer: one of the two is false.
+    /// The certificate contradicts the seed's response, so one of them is false.
     #[error(
-        "the answer of {seed} contradicts the certificate that a director signed: {what}; ask another seed, and check {seed}"
+        "the response of {seed} contradicts the certificate that a director signed: {what}; use another seed, and investigate {seed}"
     )]
     Contradiction {
-        /// Who.
         seed: SocketAddr,
-        /// In what.
         what: String,
     },
-    /// The data directory cannot be made.
-    #[error("cannot create the data directory {}: see `data_dir` in agent.toml, and who may write there", data_dir.display())]
+    #[error("cannot create the data directory {}: check `data_dir` in agent.toml and its permissions", data_dir.display())]
     DataDir {
-        /// Which.
         data_dir: PathBuf,
-        /// Why.
         #[source]
         source: io::Error,
     },
-    /// No log.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// No identity.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// No keys, no certificate.
     #[error(transparent)]
     Keys(#[from] FileError),
-    /// The trusted CAs cannot be used.
     #[error(transparent)]
     Tls(#[from] TlsError),
-    /// The CA's key on this node's disk cannot sign.
+    /// The local CA key cannot sign.
     #[error(transparent)]
     Authority(#[from] AuthorityError),
 }
 
-/// The advice that is printed when no seed can be reached.
-pub const UNREACHABLE_HINT: &str = "is an agent running there, and does the firewall let TCP and UDP pass between the nodes on that port and the next (7400 and 7401)?";
+/// Printed when no seed is reachable.
+pub const UNREACHABLE_HINT: &str = "check that an agent is running there, and that the firewall allows TCP and UDP between the nodes on that port and the next (7400 and 7401)";
 
 fn certificate_hint(why: &CertifyError) -> &'static str {
     match why {
         CertifyError::Untrusted { .. } => {
-            "the cluster's ca was replaced, or is being replaced now: make a new token with `lvs-agent token create` on a director, and run `lvs-agent join SEED --token T` with that one"
+            "the cluster's CA was or is being replaced: create a new token with `lvs-agent token create` on a director, and run `lvs-agent join SEED --token T` with it"
         }
         CertifyError::NoDirector => {
-            "where this node was the cluster's only director, run `lvs-agent recover --from FILE` here with a backup, or put node.key, trusted.crt and ca-*.key of its old disk into the data directory and run `lvs-agent join SEED` again; without the ca's key nobody can make certificates for this cluster"
+            "if this node was the cluster's only director, run `lvs-agent recover --from FILE` here with a backup, or copy node.key, trusted.crt and ca-*.key from its old disk into the data directory and run `lvs-agent join SEED` again; without the CA key, no certificates can be issued for this cluster"
         }
         CertifyError::NoAuthority | CertifyError::Tls(_) | CertifyError::Tried(_) => "run the same `lvs-agent join` again",
     }
@@ -170,21 +147,21 @@ impl fmt::Display for TriedSeeds<'_> {
 
 fn untrusted_hint(with_token: bool) -> &'static str {
     if with_token {
-        "make a token on a director of the cluster that this node shall join (one made before `ca rotate` is worth nothing after it)"
+        "create a token on a director of the cluster to join (`ca rotate` invalidates older tokens)"
     } else {
-        "if its ca was replaced while this node was away, run `lvs-agent token create` on a director, and here `lvs-agent join SEED --token T`"
+        "if its CA was replaced while this node was offline, run `lvs-agent token create` on a director, then `lvs-agent join SEED --token T` here"
     }
 }
 
-/// Asks one seed after the other to make this node a member, has its certificate signed, and stores both. Its Raft can be started afterwards: it
-/// begins with an empty log, and the leader brings it up to date. A node that is a member already only tells its address and zone; the certificate
-/// renewal looks after its certificate. After an error, the same call continues where this one ended.
+/// Tries each seed until this node is admitted, then obtains a certificate and stores both. Raft
+/// can be started afterwards, with an empty log that the leader fills. An existing member only
+/// updates its address and zone. After an error, calling this again resumes.
 ///
-/// A seed's answer proves nothing, because any member could give it. The proof of the cluster is a certificate chain: it must end in the CA that the
-/// token names, or in a CA that the node trusted before.
+/// A seed's response is not trusted, because any member could send it. The cluster is authenticated
+/// by a certificate chain that ends in the token's CA, or in one that the node already trusted.
 ///
 /// # Errors
-/// No seed answers, or a seed refuses.
+/// No seed responds, or one refuses.
 pub async fn join(seeds: &[SocketAddr], settings: JoinSettings) -> Result<NodeIdentity, JoinError> {
     if seeds.is_empty() {
         return Err(JoinError::NoSeed);
@@ -204,7 +181,7 @@ pub async fn join(seeds: &[SocketAddr], settings: JoinSettings) -> Result<NodeId
     let identity = NodeIdentity { cluster_id, node_id: id, name: settings.name.clone(), timing, bootstrap_peers };
     if before.as_ref().is_none_or(|before| before.node_id != id) {
         if before.is_none() {
-            // A log without an identity belongs to no member: it is left over from a join that failed.
+            // A log without an identity is left over from a failed join.
             discard_log(data_dir)?;
         }
         create_log(data_dir, &identity.cluster_id, id)?;
@@ -213,7 +190,6 @@ pub async fn join(seeds: &[SocketAddr], settings: JoinSettings) -> Result<NodeId
     Ok(identity)
 }
 
-/// One node's request.
 struct JoinAttempt<'a> {
     settings: &'a JoinSettings,
     before: Option<&'a NodeIdentity>,
@@ -222,7 +198,7 @@ struct JoinAttempt<'a> {
 }
 
 impl JoinAttempt<'_> {
-    /// The first certificate, from a CA that this node had reason to trust before it heard of this cluster's.
+    /// Obtains the first certificate, from a CA that the token pins or that was already trusted.
     async fn take_certificate(&self, seed: SocketAddr, accepted: &JoinAccepted) -> Result<(), JoinError> {
         let data_dir = &self.settings.data_dir;
         let trusted: Vec<Vec<u8>> =
@@ -249,7 +225,7 @@ impl JoinAttempt<'_> {
         Ok(())
     }
 
-    /// A director that comes back with a CA's key signs for itself: it may be the only director.
+    /// A returning director with a CA key signs for itself, since it may be the only director.
     fn sign_here(&self, accepted: &JoinAccepted, trusted: &[Vec<u8>]) -> Result<Option<SignedChain>, JoinError> {
         let record = accepted.directors().find(|node| node.id == accepted.id);
         let Some(record) = record.filter(|record| record.key == self.key.public()) else { return Ok(None) };
@@ -263,7 +239,7 @@ impl JoinAttempt<'_> {
         Ok(None)
     }
 
-    /// Whether a CA proves the cluster to this node: its token names it, or, without one, this node trusted it before.
+    /// True if the token pins this CA or, without a token, it was already trusted.
     fn is_believed(&self, authority: &Fingerprint) -> bool {
         match &self.settings.token {
             Some(token) => token.is_for(authority),
@@ -307,7 +283,7 @@ impl JoinAttempt<'_> {
         Err(if heard { JoinError::NotNow { tried } } else { JoinError::Unreachable { tried } })
     }
 
-    /// The proof of the cluster for this node: its token, else the CAs that it trusted last.
+    /// Trusts the token's CA, or else the stored ones.
     fn credentials(&self) -> Result<Credentials, JoinError> {
         let JoinSettings { token, external, .. } = self.settings;
         match (external, token) {
@@ -318,7 +294,7 @@ impl JoinAttempt<'_> {
         }
     }
 
-    /// The request, signed for the cluster whose CA the seed has shown.
+    /// Builds the signed request, bound to the CA that the seed presented.
     fn request(&self, shown: &[Fingerprint]) -> SignedJoin {
         let JoinSettings { name, roles, addr, zone, version, timing, token, external, .. } = self.settings;
         let request = JoinRequest {
@@ -338,6 +314,6 @@ impl JoinAttempt<'_> {
             at_unix_s: BootClock.unix_now().as_secs(),
         };
         let signed = SignedJoin::sign(&request, self.key, token.as_ref());
-        signed.expect("names are short, and the rest is of fixed length")
+        signed.expect("a join request is bounded in size")
     }
 }

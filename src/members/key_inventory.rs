@@ -1,4 +1,4 @@
-//! The key inventories of the members that are heard. Pure.
+//! Collects the key inventories of reachable members.
 
 use crate::{
     gossip::{self, ClusterView},
@@ -7,7 +7,8 @@ use crate::{
 };
 use std::collections::BTreeMap;
 
-/// The keys and CAs that each heard member says it has. A member that has not said it yet has none.
+/// The keys and CAs that each reachable member reports. A member that has not reported yet has
+/// none.
 pub fn key_inventory(state: &ClusterState, view: &ClusterView) -> BTreeMap<NodeName, KeyInventory> {
     let live = view.nodes.iter().filter(|(name, node)| node.live && state.nodes.contains_key(*name));
     live.map(|(name, node)| {

@@ -1,6 +1,6 @@
 //! Lets members find each other while there is no leader to commit their new addresses.
 //!
-//! A member is believed only about its own address. Addresses that it passes on are merely called.
+//! A member is trusted only about its own address. Addresses that it relays are just hints to call.
 
 use super::{
     message::{Locate, Located},
@@ -16,11 +16,11 @@ use futures_util::future::join_all;
 use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
 
 const CALL_DEADLINE: Duration = Duration::from_secs(2);
-/// Addresses called in one round by a member that has moved. Others call two.
+/// Addresses called per round by a member that has moved. Others call two.
 const PER_ROUND: usize = 16;
 
 impl ClusterMember {
-    /// Answers the member `from`.
+    /// Handles a request from member `from`.
     pub(super) fn answer_locate(&self, from: NodeId, Locate { addr }: Locate) -> Located {
         let raft = self.raft();
         believe(raft, from, addr);
@@ -39,8 +39,9 @@ fn recorded(raft: &RaftNode, id: NodeId) -> Option<SocketAddr> {
     raft.state().borrow().node_by_id(id).map(|record| record.addr)
 }
 
-/// With a quorum a move goes through the leader, which refuses it while the member is still heard
-/// at its old address. Then only a move that was believed before is extended.
+/// Records a member's announced address. With a quorum, a move must go through the leader, which
+/// rejects it while the member is reachable at its old address, so only an existing override is
+/// renewed.
 fn believe(raft: &RaftNode, id: NodeId, addr: SocketAddr) {
     let is_known = raft.directory().moved().get(&id) == Some(&addr);
     let is_new = raft.directory().address_of(id) != Some(addr) && !raft.view().borrow().quorum;
@@ -49,17 +50,17 @@ fn believe(raft: &RaftNode, id: NodeId, addr: SocketAddr) {
     }
 }
 
-/// One member's rounds of calls.
+/// The state of one member's search.
 #[derive(Default)]
 pub(super) struct Locator {
-    /// Addresses that were passed on in the last round.
+    /// Addresses relayed in the last round.
     hints: BTreeSet<SocketAddr>,
     turn: usize,
 }
 
 impl Locator {
-    /// Tells some members this node's address and learns theirs. Returns whether a member with a
-    /// quorum knows this node at another address.
+    /// Exchanges addresses with some members. Returns true if a member with a quorum has this node
+    /// registered at another address.
     pub(super) async fn round(&mut self, config: &AgentConfig, raft: &RaftNode, has_moved: bool) -> bool {
         let request = Locate { addr: config.address };
         let targets = self.targets(config, raft, if has_moved { PER_ROUND } else { 2 });
@@ -75,7 +76,7 @@ impl Locator {
         is_displaced
     }
 
-    /// The hints, then seeds, voters and directors in turn.
+    /// The hints, plus seeds, voters and directors in rotation.
     fn targets(&mut self, config: &AgentConfig, raft: &RaftNode, count: usize) -> BTreeSet<SocketAddr> {
         let (state, voters) = (raft.state().borrow().clone(), raft.view().borrow().voters.clone());
         let members = voters.into_iter().chain(state.directors().map(|node| node.id));

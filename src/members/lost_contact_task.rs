@@ -1,5 +1,6 @@
-//! Keeps a node in contact with the others. Voters keep connections to each other, so that an election does not wait for handshakes. A node that
-//! hears no leader asks other members whether it still is a member: so a removed node learns of its removal, and so does a node that is not trusted.
+//! Maintains contact with other members. Voters keep connections open, so that elections do not
+//! wait for handshakes. A node without a leader contacts other members, which reveals whether it
+//! was removed or is no longer trusted.
 
 use super::task::ClusterMember;
 use crate::{
@@ -14,16 +15,17 @@ use std::{
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-/// Between two looks.
 const EVERY: Duration = Duration::from_secs(2);
-/// After so many ticks without a leader, this node asks other members. A healthy cluster elects a leader in a fraction of that time.
+/// Leaderless polls before other members are contacted. A healthy cluster elects a leader much
+/// faster.
 const PATIENCE: u32 = 2;
-/// While no peer trusts this node, it contacts them only every tenth tick; more would only trip their rate limits.
+/// While no peer trusts this node, it contacts them only every tenth poll, to stay below their rate
+/// limits.
 const RARELY: u32 = 10;
-/// Members asked at one look.
+/// Members contacted per poll.
 const AT_A_TIME: usize = 3;
 
-/// Keeps contact until `shutdown`, or until this node has been told that it was removed.
+/// Runs until `shutdown`. Goes idle once this node's removal is confirmed.
 pub async fn run(member: ClusterMember, shutdown: CancellationToken) {
     let node = member.raft();
     let (mut turn, mut leaderless) = (0, 0);
@@ -32,14 +34,15 @@ pub async fn run(member: ClusterMember, shutdown: CancellationToken) {
     let (mut trust, mut looks) = (TrustReports::default(), 0_u32);
     loop {
         tokio::select! {
-            // Cancel-safe: only one tick is lost.
+            // Cancel-safe: at most one poll is lost.
             () = shutdown.cancelled() => return,
             () = sleep(EVERY) => {}
             Ok(_) = seen.wait_for(|view| view.voters != voters) => {}
         }
         let view = node.view().borrow().clone();
         voters.clone_from(&view.voters);
-        // A removed node that still votes, as far as it knows, keeps asking: other members tell it when it votes no more.
+        // A removed node that still appears to be a voter keeps polling until the others confirm
+        // its demotion.
         if node.peers().removed().borrow().is_some() || (view.refused.is_some() && !view.voters.contains(&node.id())) {
             return shutdown.cancelled().await;
         }
@@ -63,9 +66,9 @@ pub async fn run(member: ClusterMember, shutdown: CancellationToken) {
         };
         for (id, addr) in whom {
             tokio::select! {
-                // Cancel-safe, both.
+                // Both arms are cancel-safe.
                 () = shutdown.cancelled() => return,
-                // The connection pool notes the answer.
+                // The pool records any refusal.
                 greeted = node.peers().greet(id, addr, greeting(&view.voters, node.id(), id, is_lost)) => trust.note(id, &greeted),
             }
         }
@@ -73,7 +76,8 @@ pub async fn run(member: ClusterMember, shutdown: CancellationToken) {
     }
 }
 
-/// Voters keep their connections to each other. All others close theirs at once: in an outage every node greets every other one.
+/// Only voters keep their connections to each other, because in an outage every node contacts every
+/// other.
 fn greeting(voters: &BTreeSet<NodeId>, me: NodeId, other: NodeId, is_lost: bool) -> GreetingPurpose {
     match (voters.contains(&me) && voters.contains(&other), is_lost) {
         (true, false) => GreetingPurpose::AtHand,
@@ -82,7 +86,7 @@ fn greeting(voters: &BTreeSet<NodeId>, me: NodeId, other: NodeId, is_lost: bool)
     }
 }
 
-/// Whether each member and this node trusted each other's certificates at the last greeting. Members that were not reached have no entry.
+/// The TLS error, if any, from the last hello to each member. Unreachable members have no entry.
 #[derive(Default)]
 struct TrustReports(BTreeMap<NodeId, Option<String>>);
 
@@ -104,7 +108,8 @@ impl TrustReports {
         }
     }
 
-    /// The reason of one member, if every member with an entry does not trust, and these are more than half of the members.
+    /// Returns one TLS error if every reached member failed, and they are more than half of all
+    /// members.
     fn nobody(&self, members: &[(NodeId, SocketAddr)]) -> Option<String> {
         let said: Vec<&Option<String>> = members.iter().filter_map(|(id, _)| self.0.get(id)).collect();
         let words: Option<Vec<&String>> = said.iter().map(|word| word.as_ref()).collect();
@@ -135,7 +140,7 @@ mod tests {
     use std::io;
 
     #[test]
-    fn only_voters_keep_connections_to_each_other_and_greet_anew_in_an_outage() {
+    fn only_voters_keep_connections() {
         let voters: BTreeSet<NodeId> = [1, 2].map(NodeId).into();
         let ask = |me, other, is_lost| greeting(&voters, NodeId(me), NodeId(other), is_lost);
         assert_eq!(ask(1, 2, false), GreetingPurpose::AtHand);
@@ -145,16 +150,16 @@ mod tests {
     }
 
     #[test]
-    fn nobody_trusts_this_node_when_all_that_answer_do_not_and_they_are_most() {
+    fn untrusted_needs_a_failing_majority() {
         let addr = SocketAddr::from(([192, 0, 2, 1], 7400));
         let members: Vec<_> = (1..=3).map(|id| (NodeId(id), addr)).collect();
         let distrust = || Err(CallError::Tls { addr, source: io::Error::other("another ca") });
         let silence = || Err(CallError::Connect { addr, source: io::Error::other("refused") });
         let mut trust = TrustReports::default();
-        assert_eq!(trust.nobody(&members), None, "nobody has said anything");
+        assert_eq!(trust.nobody(&members), None, "no results yet");
         trust.note(NodeId(1), &distrust());
         trust.note(NodeId(2), &silence());
-        assert_eq!(trust.nobody(&members), None, "one of three may be a stranger in their place");
+        assert_eq!(trust.nobody(&members), None, "one of three may be a different machine");
         trust.note(NodeId(3), &distrust());
         assert!(trust.nobody(&members).unwrap().contains("another ca"));
         trust.note(NodeId(2), &Ok(()));

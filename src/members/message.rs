@@ -1,4 +1,4 @@
-//! The questions that nodes ask members to join, to get a certificate, and to fetch a CA's key.
+//! RPC types for joining, certificates, CA keys and address discovery.
 
 use super::request::{CertifyRefusal, JoinAccepted, JoinRefusal, SignedJoin};
 use crate::{
@@ -17,17 +17,17 @@ impl Ask for SignedJoin {
 /// Asks a director to sign a certificate.
 #[derive(Serialize, Deserialize)]
 pub struct CertifyRequest {
-    /// A request for a certificate (PKCS#10, DER), by the key of a member.
+    /// A certificate request (PKCS#10, DER) signed with a member's key.
     pub csr: Vec<u8>,
 }
 
 impl Ask for CertifyRequest {
     const TOPIC: Topic = Topic::Certify;
-    /// The certificate (DER), and the CA's after it.
+    /// The certificate (DER), followed by the CA's.
     type Answer = Result<Vec<Vec<u8>>, CertifyRefusal>;
 }
 
-/// A director asks another one for the private key of this CA.
+/// Asks another director for this CA's private key.
 #[derive(Serialize, Deserialize)]
 pub struct AuthorityKeyOf(pub Fingerprint);
 
@@ -37,7 +37,7 @@ impl Ask for AuthorityKeyOf {
     type Answer = Zeroizing<Vec<u8>>;
 }
 
-/// A member says where it listens, and asks another the same.
+/// Announces a member's address and requests the receiver's.
 #[derive(Serialize, Deserialize)]
 pub struct Locate {
     /// The sender's address, from its agent.toml.
@@ -49,15 +49,14 @@ impl Ask for Locate {
     type Answer = Located;
 }
 
-/// The answer to [`Locate`].
+/// The response to [`Locate`].
 #[derive(Serialize, Deserialize)]
 pub struct Located {
-    /// The member that answers.
     pub node: NodeId,
-    /// Its address, from its agent.toml.
+    /// The responder's address, from its agent.toml.
     pub addr: SocketAddr,
-    /// The new addresses that voters have announced to it.
+    /// New addresses that voters have announced to the responder.
     pub moved_voters: Vec<SocketAddr>,
-    /// The sender's address in its state, if it has a quorum and that state is therefore current.
+    /// The sender's registered address, if the responder has a quorum and so a current state.
     pub recorded: Option<SocketAddr>,
 }

@@ -1,12 +1,8 @@
-//! The membership of nodes: a node founds a cluster or joins it, gets its certificate, comes back, and leaves.
+//! Cluster membership: founding, joining, certificates, key rotation, address changes, leaving,
+//! backup and recovery.
 //!
-//! # Layout
-//! `request` is the signed request to join with its answers, `message` the other questions to members; `admission` decides whether a node is let in.
-//! `init_task` founds a cluster, `join_task` asks to be let in, `rejoin_task` brings a member back after the CA was replaced; `admit_task` and
-//! `certify_task` are the cluster's side, `answer_task` checks who may ask for it. `lost_contact_task` notices that this node was removed, or is
-//! not trusted by any member. `io` keeps `identity.json`. `task` is the member that the agent starts.
-//! `address_task`, `locate_task` and `clone_task` deal with changed addresses, `expiry_task` with servers that have gone. `backup` is the backup
-//! file, `recovery` and `recover_task` rebuild a cluster.
+//! [`init`] founds a cluster and [`join`] requests admission to one. [`ClusterMember`] is a running
+//! member, and serves other nodes' join and certificate requests.
 
 pub mod address_task;
 mod admission;

@@ -1,23 +1,22 @@
-//! The nodes that this leader let in a moment ago. They count as living until they are heard. Pure.
+//! Nodes that this leader admitted recently, which count as live until gossip sees them.
 
 use crate::{clock::BootInstant, model::NodeName, raft::Liveness};
 use std::{collections::BTreeMap, time::Duration};
 
-/// For this time a node that was let in counts as living although it is not heard: another node that claims its name is refused.
+/// For this long, another node that claims the name is rejected.
 const ARRIVING: Duration = Duration::from_secs(30);
 
-/// When nodes were let in by this node.
+/// Admission times by node name.
 #[derive(Debug, Default)]
 pub struct RecentAdmissions(BTreeMap<NodeName, BootInstant>);
 
 impl RecentAdmissions {
-    /// Notes that the node with this name was let in now.
     pub fn note(&mut self, name: &NodeName, now: BootInstant) {
         self.0.retain(|_, at| now.saturating_since(*at) < ARRIVING);
         self.0.insert(name.clone(), now);
     }
 
-    /// Whether a node was let in lately, and has not been heard since and fallen silent.
+    /// True if the node was admitted recently and has not come up and failed since.
     pub fn has(&self, name: &NodeName, liveness: &Liveness, now: BootInstant) -> bool {
         let Some(at) = self.0.get(name) else { return false };
         let is_gone = liveness.fell_silent(name).is_some_and(|since| since > *at);
@@ -31,7 +30,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn who_was_let_in_is_awaited_until_it_falls_silent_or_for_half_a_minute() {
+    fn admission_counts_until_failure_or_timeout() {
         let at = |seconds| BootInstant::from_boot(Duration::from_secs(seconds));
         let name: NodeName = "a".parse().unwrap();
         let (mut recent_admissions, mut liveness) = (RecentAdmissions::default(), Liveness::default());
@@ -39,7 +38,7 @@ mod tests {
             let live = if live { BTreeSet::from([name.clone()]) } else { BTreeSet::new() };
             liveness.look([name.clone()].iter(), &live, at(seconds));
         };
-        // An earlier node of the same name fell silent; that does not count for the new one.
+        // The failure of an earlier node with the same name does not count.
         look(&mut liveness, true, 1);
         look(&mut liveness, false, 5);
         recent_admissions.note(&name, at(10));

@@ -1,4 +1,5 @@
-//! Recovers a cluster on this node: checks that it is needed, then writes keys, log and identity.
+//! Recovers a cluster on this node: checks that it is necessary, then writes keys, log and
+//! identity.
 
 use super::{
     backup::Backup,
@@ -24,47 +25,35 @@ use crate::{
 use futures_util::future::join_all;
 use std::{io, net::SocketAddr, time::Duration};
 
-/// How long a director of the backup has to show that it is alive.
+/// Timeout for probing each director listed in the backup.
 const PROBE_DEADLINE: Duration = Duration::from_secs(3);
 
-/// Why a cluster was not recovered.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoverError {
-    /// The state does not allow a recovery on this node.
     #[error(transparent)]
     Refused(#[from] RecoveryRefusal),
-    /// The cluster has not lost all its directors.
     #[error(
         "director {name} of this cluster is alive at {addr}: run `lvs-agent recover` there if it has no quorum, then `lvs-agent join` here with a token"
     )]
     DirectorAlive {
-        /// Which.
         name: NodeName,
-        /// Where.
         addr: SocketAddr,
     },
     /// agent.toml and the cluster disagree about who issues certificates, or `[tls]` is unusable.
     #[error("{0}")]
     Tls(String),
-    /// No certificate can be made for this node.
     #[error("neither this node nor the backup has the key of the cluster's CA: use a backup that was made on another director")]
     NoAuthorityKey,
-    /// The data directory.
     #[error("cannot create the data directory")]
     DataDir(#[source] io::Error),
-    /// Keys and certificates.
     #[error(transparent)]
     Files(#[from] FileError),
-    /// The CA does not sign.
     #[error(transparent)]
     Authority(#[from] AuthorityError),
-    /// The state.
     #[error(transparent)]
     Snapshot(#[from] CodecError),
-    /// The log.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The identity.
     #[error(transparent)]
     Identity(#[from] IdentityError),
 }
@@ -76,10 +65,7 @@ pub struct Recovery {
 }
 
 impl Recovery {
-    /// `replica` is this node's own state, if its member runs.
-    ///
-    /// # Errors
-    /// See [`RecoverError`].
+    /// Validates a recovery. `replica` is this node's own state, if its member is running.
     pub async fn prepare(
         config: &AgentConfig,
         replica: Option<&AppliedState>,
@@ -106,14 +92,14 @@ impl Recovery {
             authorities.extend(files::authority(dir, certificate)?);
         }
         let recovery = Self { plan, authorities };
-        // A member has a certificate, and `ca rotate` makes a new CA afterwards.
+        // An existing member already has a certificate, and can run `ca rotate` afterwards.
         if identity.is_none() && config.tls.is_none() && recovery.issuer().is_none() {
             return Err(RecoverError::NoAuthorityKey);
         }
         Ok(recovery)
     }
 
-    /// The state with which the cluster goes on.
+    /// The state that the cluster will continue with.
     pub fn state(&self) -> &ClusterState {
         &self.plan.state
     }
@@ -123,11 +109,8 @@ impl Recovery {
         self.authorities.iter().find(|authority| Some(authority.fingerprint()) == issuing)
     }
 
-    /// Writes everything, the identity last. This node's Raft must not be running. After a failure
-    /// or a crash, the recovery can be run again.
-    ///
-    /// # Errors
-    /// What the file system says.
+    /// Writes everything, the identity last. Raft must not be running. The recovery can be repeated
+    /// after a failure or crash.
     pub fn write(&self, config: &AgentConfig) -> Result<NodeIdentity, RecoverError> {
         let RecoveryPlan { state, me, position } = &self.plan;
         let (dir, now) = (&config.data_dir, BootClock.unix_now());
@@ -165,8 +148,8 @@ fn credentials(config: &AgentConfig, state: &ClusterState) -> Result<Credentials
         (None, false) => {
             Credentials::new(None, Trust::Authorities(trusted(state))).map_err(|error| RecoverError::Tls(error.to_string()))
         }
-        (None, true) => mismatch("the cluster uses certificates of your own CA: add [tls] to agent.toml and restart the agent"),
-        (Some(_), false) => mismatch("the cluster has a CA of its own: remove [tls] from agent.toml and restart the agent"),
+        (None, true) => mismatch("the cluster uses an external CA: add [tls] to agent.toml and restart the agent"),
+        (Some(_), false) => mismatch("the cluster uses its built-in CA: remove [tls] from agent.toml and restart the agent"),
     }
 }
 

@@ -1,7 +1,7 @@
-//! Decides the state with which a recovered cluster goes on. Pure.
+//! Computes the state that a recovered cluster continues with.
 //!
-//! Lost members stay members, without a vote. One that comes back takes the recovered state like any
-//! follower that is far behind, so it cannot go on as a second cluster.
+//! Lost members stay members, without a vote. One that returns installs the recovered state like
+//! any lagging follower, so it cannot continue as a second cluster.
 
 use super::backup::Backup;
 use crate::{
@@ -11,34 +11,29 @@ use crate::{
 };
 use std::time::Duration;
 
-/// Node numbers that are left out: the lost leader may have given out some that are unknown here.
+/// Node IDs to skip, because the lost leader may have assigned some that are unknown here.
 const SKIPPED_IDS: u64 = 1000;
 
-/// Why a cluster cannot be recovered on this node.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoveryRefusal {
-    /// Neither an own replica nor a backup.
-    #[error("this node has no usable copy of the cluster's state: name a backup with --from FILE")]
+    /// There is neither a local replica nor a backup.
+    #[error("this node has no usable copy of the cluster's state: pass a backup with --from FILE")]
     NoState,
-    /// The node's roles.
-    #[error("{0} is no director: run this on a director, or with --from FILE on a machine whose agent.toml has that role")]
+    #[error("{0} is not a director: run this on a director, or with --from FILE on a machine whose agent.toml has that role")]
     NoDirector(NodeName),
-    /// The backup and the node belong to different clusters.
     #[error(
-        "the backup is of cluster {theirs}, and this node is in {ours}: run `lvs-agent leave --force` here first, or use another backup"
+        "the backup belongs to cluster {theirs}, but this node is in {ours}: run `lvs-agent leave --force` here first, or use another backup"
     )]
     OtherCluster {
-        /// The backup's.
         theirs: String,
-        /// This node's.
         ours: String,
     },
-    /// Survivors could not tell that the new machine belongs to them.
+    /// With an external CA, survivors would reject a name that they do not know.
     #[error(
-        "with certificates of your own CA, this node must take the name of a lost member: set `node` in agent.toml, with a certificate for it"
+        "with an external CA, this node must take the name of a lost member: set `node` in agent.toml and install a certificate for that name"
     )]
     UnknownName,
-    /// The node does not fit in.
+    /// The state rejects this node as a member.
     #[error(transparent)]
     Member(#[from] CommandRefusal),
 }
@@ -46,9 +41,9 @@ pub enum RecoveryRefusal {
 /// The node that recovers the cluster.
 #[derive(Clone, Debug)]
 pub struct Recoverer<'a> {
-    /// The node, as agent.toml and its key describe it.
+    /// The node, as described by agent.toml and its key.
     pub joining: Joining,
-    /// Its cluster and number, if it is a member.
+    /// Its cluster and node ID, if it is a member.
     pub member: Option<(&'a str, NodeId)>,
     /// Its own replica, if that is usable.
     pub replica: Option<(&'a ClusterState, LogPosition)>,
@@ -57,18 +52,14 @@ pub struct Recoverer<'a> {
 /// The outcome of [`plan`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RecoveryPlan {
-    /// The state to go on with.
     pub state: ClusterState,
-    /// The recovering node's number in it.
+    /// The recovering node's ID.
     pub me: NodeId,
-    /// The furthest that the former log is known to have come.
+    /// The furthest known position of the old log.
     pub position: LogPosition,
 }
 
-/// Combines the node's own replica and a backup, and makes the node a director in the result.
-///
-/// # Errors
-/// See [`RecoveryRefusal`].
+/// Combines the local replica and a backup, and makes the node a director in the result.
 pub fn plan(node: Recoverer<'_>, backup: Option<&Backup>, unix_now: Duration) -> Result<RecoveryPlan, RecoveryRefusal> {
     let Recoverer { mut joining, member, replica } = node;
     let (mut state, position) = match (replica, backup) {
@@ -86,7 +77,7 @@ pub fn plan(node: Recoverer<'_>, backup: Option<&Backup>, unix_now: Duration) ->
     if !joining.roles.has(Role::Director) {
         return Err(RecoveryRefusal::NoDirector(joining.name));
     }
-    // A member at this address has been replaced by this machine.
+    // This machine replaces any other member at its address.
     state.nodes.retain(|name, record| *name == joining.name || record.addr != joining.addr);
     let Joining { name, roles, addr, zone, key, .. } = joining.clone();
     match member {
@@ -95,17 +86,17 @@ pub fn plan(node: Recoverer<'_>, backup: Option<&Backup>, unix_now: Duration) ->
             state.nodes.insert(name.clone(), NodeRecord { id, name, roles, addr, zone, key });
         }
         None if state.security.is_foreign() && !state.nodes.contains_key(&name) => return Err(RecoveryRefusal::UnknownName),
-        // Survivors accept an unknown director only with a number above all that they know.
+        // Survivors accept an unknown director only if its ID is above all that they know.
         None => state.next_node = LogPosition::beyond(state.next_node, unix_now),
     }
     let joined = state.apply(&Command::NodeJoined(Joining { keeps_id: member.is_some(), token: None, ..joining }))?;
-    let me = joined.expect("a join gives a number");
+    let me = joined.expect("a join assigns an ID");
     state.nodes_in_maintenance.retain(|name, _| state.nodes.contains_key(name));
     Ok(RecoveryPlan { state, me, position })
 }
 
-/// The rules, drains and overrides of an older backup, with the members and credentials of the
-/// newer replica: nodes that have joined since stay in, and revoked credentials stay revoked.
+/// Takes the configuration, drains and overrides from an older backup, and members and credentials
+/// from the newer replica, so that later joins and revocations are kept.
 fn with_rules_of(backup: &ClusterState, own: &ClusterState) -> ClusterState {
     let judged = if backup.rules == own.rules { own } else { backup };
     ClusterState {
@@ -145,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_surviving_director_keeps_everything() {
+    fn surviving_director_keeps_everything() {
         let state = cluster();
         let plan = plan(member(&state, "d1"), None, NOW).unwrap();
         assert_eq!((plan.me, plan.position), (state.nodes[&name("d1")].id, at(20)));
@@ -153,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_machine_replaces_its_namesake_under_a_higher_number() {
+    fn new_machine_takes_over_name_with_higher_id() {
         let state = cluster();
         let joining = Joining { key: PublicKey([9; 32]), ..joining("d1", 77, Role::Director) };
         let new = Recoverer { joining, member: None, replica: None };
@@ -161,11 +152,11 @@ mod tests {
         assert!(first.me.0 > state.next_node + SKIPPED_IDS && first.state.nodes.keys().eq(state.nodes.keys()));
         assert!(first.state.security.keyring.stale, "the lost machine knew the gossip key");
         let second = plan(new, Some(&backup(&state)), NOW + Duration::from_secs(60)).unwrap();
-        assert!(second.me.0 > first.state.next_node, "a second recovery from the same file reuses no number");
+        assert!(second.me.0 > first.state.next_node, "a second recovery from the same file reuses no ID");
     }
 
     #[test]
-    fn an_older_backup_gives_the_overrides_but_not_the_members() {
+    fn older_backup_restores_overrides_but_not_members() {
         let (mut then, mut now) = (cluster(), cluster());
         then.apply(&Command::Maintenance { of: "r1".parse().unwrap(), change: MaintenanceChange::Disable, at_unix_s: 1 })
             .unwrap();
@@ -176,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_nodes_and_wrong_backups_are_refused() {
+    fn wrong_node_or_backup_is_refused() {
         let state = cluster();
         assert!(matches!(plan(member(&state, "r1"), None, NOW), Err(RecoveryRefusal::NoDirector(_))));
         let other = backup(&ClusterState { cluster_id: "other".to_owned(), ..cluster() });

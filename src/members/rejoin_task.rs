@@ -1,5 +1,6 @@
-//! Brings back a member that the others do not trust any more, nor it them, because the CA was replaced while it was away. A join token proves the
-//! new CA to it, and its registered key proves it to a director. It keeps its data, and needs no leader for that.
+//! Restores trust for a member that was offline during a CA rotation. A join token authenticates
+//! the new CA, and the member's registered key authenticates it to a director. It keeps its data,
+//! and no leader is needed, since it may be the missing vote.
 
 use super::{certify_task::believed, message::CertifyRequest, request::CertifyRefusal, task::ClusterMember};
 use crate::{
@@ -22,49 +23,41 @@ use std::{
 };
 use tokio::time::sleep;
 
-/// One answer.
+/// Timeout per request.
 const ANSWER: Duration = Duration::from_secs(8);
-/// The wait after a director has cut a connection off because of its rate limit.
+/// Delay after a director has reset the connection because of its rate limit.
 const SHUT: Duration = Duration::from_secs(3);
-/// A director with a rate limit tells this node to wait; the node waits so many times.
+/// Maximum number of waits for a rate limit.
 const WAITS: u32 = 5;
 
-/// Why a member's trust was not renewed.
 #[derive(Debug, thiserror::Error)]
 pub enum RejoinError {
-    /// The token's cluster does not know this node.
+    /// The token's cluster does not know this node's key.
     #[error(
-        "this node is in cluster {ours}, and the cluster that the token is for has no member with this node's key: if that is another cluster, run `lvs-agent leave` here; if it is this one, which has removed the node or was founded anew, `lvs-agent leave --force`; then the same `lvs-agent join` again"
+        "this node is in cluster {ours}, but the token's cluster has no member with this node's key: if that is another cluster, run `lvs-agent leave` here; if it is the same one and has removed this node or was recreated, run `lvs-agent leave --force`; then repeat the `lvs-agent join`"
     )]
     NoMember {
-        /// This node's cluster.
         ours: String,
     },
-    /// It is another one.
+    /// The token belongs to another cluster.
     #[error(
-        "the token is for cluster {theirs}, this node is in {ours}: run `lvs-agent leave` here first if it shall join the other one, or `lvs-agent leave --force` if {ours} is no more"
+        "the token is for cluster {theirs}, but this node is in {ours}: to switch, first run `lvs-agent leave` here, or `lvs-agent leave --force` if {ours} no longer exists"
     )]
     OtherCluster {
-        /// The token's.
         theirs: String,
-        /// This node's.
         ours: String,
     },
-    /// The CA was replaced after the token was made.
-    #[error("the cluster's ca was replaced since the token was made: make another with `lvs-agent token create` on a director")]
+    #[error("the cluster's CA was replaced after the token was created: create another with `lvs-agent token create` on a director")]
     OldToken,
-    /// No director signed a certificate.
-    #[error("nobody has signed a certificate for this node: {0}; name a director as SEED, and make the token on it")]
+    #[error("no director signed a certificate for this node: {0}; use a director as SEED, and create the token on it")]
     Tried(String),
-    /// This node's key.
     #[error(transparent)]
     Keys(#[from] FileError),
-    /// Nobody can be asked.
     #[error(transparent)]
     Tls(#[from] TlsError),
 }
 
-/// The result of one question.
+/// The outcome of one certificate request.
 enum RejoinAnswer {
     Chain(Vec<Vec<u8>>),
     Others(Vec<NodeName>),
@@ -74,11 +67,8 @@ enum RejoinAnswer {
 }
 
 impl ClusterMember {
-    /// Has a certificate signed for this member by any director of the token's cluster that it finds, beginning with `seeds`. Gives the certificate
-    /// and, after it, the CA that the token names (DER). Nothing is written.
-    ///
-    /// # Errors
-    /// No director signs, or none signs for this node.
+    /// Obtains a certificate from any director of the token's cluster, starting with `seeds`.
+    /// Returns it followed by the token's CA (DER). Writes nothing.
     pub async fn rejoin(&self, seeds: &[SocketAddr], token: &JoinToken) -> Result<Vec<Vec<u8>>, RejoinError> {
         let key = files::node_key(self.data_dir())?;
         let peers = Peers::of_stranger(Credentials::new(None, Trust::Pinned(token.pin()))?);
@@ -95,16 +85,16 @@ impl ClusterMember {
                     queue.push_front(addr);
                     continue;
                 }
-                RejoinAnswer::Wait(pause) => format!("its rate limit asks for a wait of {} s", pause.as_secs()),
+                RejoinAnswer::Wait(pause) => format!("rate limited for {} s", pause.as_secs()),
                 RejoinAnswer::Others(names) => {
                     asked.insert(addr);
                     queue.extend(self.addresses_of(&names).into_iter().filter(|at| asked.insert(*at)));
-                    "it is no director that can sign".to_owned()
+                    "it is not a director with the CA key".to_owned()
                 }
                 RejoinAnswer::NoMember => {
-                    // A director whose state is behind may give this answer, too.
+                    // A director with a stale state may also respond this way.
                     is_no_member = true;
-                    "it knows no such member".to_owned()
+                    "it does not know this member".to_owned()
                 }
                 RejoinAnswer::Failed(why) => why,
             };
@@ -114,7 +104,8 @@ impl ClusterMember {
         Err(if is_no_member { RejoinError::NoMember { ours } } else { RejoinError::Tried(tried.join("; ")) })
     }
 
-    /// A seed may be any member, and a member may lie: only a certificate that the token's CA has signed counts.
+    /// A seed may be any member, and may lie, so accept only a certificate signed by the token's
+    /// CA.
     fn check(&self, chain: Vec<Vec<u8>>, key: PublicKey, token: &JoinToken) -> Result<Vec<Vec<u8>>, RejoinError> {
         let pinned: Vec<Vec<u8>> = chain.iter().skip(1).filter(|der| token.is_for(&fingerprint(der))).cloned().collect();
         if pinned.is_empty() {
@@ -128,12 +119,12 @@ impl ClusterMember {
         let me = (&self.identity().name, Some(self.raft().id()));
         match &leaf.subject {
             Subject::Node { name, id, .. } if (name, *id) == me => Ok(chain),
-            // The node has joined again under another number, with another disk.
+            // The node has since rejoined with another disk and ID.
             Subject::Node { .. } | Subject::Identity { .. } => Err(RejoinError::NoMember { ours }),
         }
     }
 
-    /// Where these directors are, or were; all of them, if none is named.
+    /// The last known addresses of these directors, or of all directors if `names` is empty.
     fn addresses_of(&self, names: &[NodeName]) -> Vec<SocketAddr> {
         let state = self.raft().published().borrow().state.clone();
         let met = self.identity().bootstrap_peers.iter().map(|met| (met.id, &met.name, met.addr));
@@ -154,12 +145,12 @@ async fn ask(peers: &Peers, addr: SocketAddr, csr: &[u8]) -> RejoinAnswer {
         Ok(Err(CertifyRefusal::TooOften { wait_s })) => RejoinAnswer::Wait(Duration::from_secs(wait_s)),
         Ok(Err(refusal)) => RejoinAnswer::Failed(refusal.to_string()),
         Err(CallError::Failed { why, .. }) => RejoinAnswer::Failed(why),
-        // The connection was cut off before TLS: this address has reached its rate limit.
+        // A reset before TLS means that this address is rate limited.
         Err(CallError::Tls { source, .. }) if matches!(source.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) => {
             RejoinAnswer::Wait(SHUT)
         }
         Err(error @ CallError::Tls { .. }) => {
-            RejoinAnswer::Failed(format!("{}, so the token is not of its cluster, or older than its ca", error.why()))
+            RejoinAnswer::Failed(format!("{}, so the token belongs to another cluster or predates its CA", error.why()))
         }
         Err(error) => RejoinAnswer::Failed(error.why()),
     }

@@ -1,4 +1,4 @@
-//! When this node needs another certificate, and which CA keys a director should have. Pure.
+//! Decides when this node needs a new certificate, and which CA keys a director needs.
 
 use crate::{
     gossip::KeyInventory,
@@ -8,37 +8,32 @@ use crate::{
 };
 use std::{collections::BTreeSet, time::Duration};
 
-/// This node's certificate as it is.
+/// This node's current certificate.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OwnCertificate {
-    /// What it says.
     pub leaf: Certificate,
     /// The CA that signed it.
     pub issuer: Fingerprint,
 }
 
-/// Why a node asks for another certificate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RenewalReason {
-    /// The node has no certificate.
     #[error("there is none yet")]
     Missing,
-    /// A third of its life is left, or less.
-    #[error("it ends soon")]
+    /// At most a third of its lifetime is left.
+    #[error("it expires soon")]
     Ends,
-    /// The certificate is not valid yet: the signing director's clock was ahead, or this machine's is behind.
+    /// The signing director's clock was ahead, or this machine's is behind.
     #[error("it is not valid yet")]
     NotYet,
-    /// The CA was rotated.
-    #[error("the ca was rotated")]
+    #[error("the CA was rotated")]
     Issuer,
-    /// The member record has another name, number, role or key than the certificate.
-    #[error("the member record has another name, number, role or key")]
+    #[error("the member's name, ID, roles or key changed")]
     Subject,
 }
 
-/// Whether this node should ask for a certificate now. `unix_s`: the time. `ahead`: CAs that this node trusts already while its copy of the state
-/// is behind; that copy then does not decide about CAs and members.
+/// Returns the reason to renew the certificate now, if any. If the issuer was adopted through a
+/// token, the lagging local state is not used to judge issuer or subject.
 pub fn needed(
     own: Option<&OwnCertificate>,
     record: &NodeRecord,
@@ -63,14 +58,14 @@ pub fn needed(
     (unix_s >= renewed_at(leaf)).then_some(RenewalReason::Ends)
 }
 
-/// When a certificate is renewed: two thirds through its life. Unix seconds.
+/// The renewal time, two thirds through the certificate's lifetime, in Unix seconds.
 pub fn renewed_at(leaf: &Certificate) -> u64 {
     let life = leaf.not_after_unix_s.saturating_sub(leaf.not_before_unix_s);
     leaf.not_before_unix_s + life / 3 * 2
 }
 
-/// The CAs that this node trusts in addition to the state's: until the state knows them, or this node has a certificate from a CA that the state
-/// knows.
+/// The adopted CAs that must still be trusted in addition to the state's. They are dropped once the
+/// state knows them, or this node's certificate comes from a CA in the state.
 pub fn still_ahead(
     taken: &BTreeSet<Fingerprint>,
     issuer: Option<Fingerprint>,
@@ -80,11 +75,12 @@ pub fn still_ahead(
     if issuer.is_none_or(|issuer| unknown.contains(&issuer)) { unknown } else { BTreeSet::new() }
 }
 
-/// The issuer that a node reports while the cluster's own CA has not given it a certificate. It is no CA's fingerprint, so the node is not taken for
-/// one that has followed a rotation, nor for one with an external CA.
+/// The issuer reported while the built-in CA has issued no certificate to this node. It matches no
+/// CA, so the node counts neither as having followed a rotation nor as using an external CA.
 const NOBODY: Fingerprint = Fingerprint([0; 32]);
 
-/// The key inventory of a member, with the cluster's own CA. `trusted`: the CAs that TLS accepts; `signs`: CA keys on its disk.
+/// Builds the key inventory under the built-in CA. `trusted` are the CAs that TLS accepts; `signs`
+/// are those whose keys are on disk.
 pub fn holds(
     own: Option<&OwnCertificate>,
     keys: BTreeSet<KeyId>,
@@ -96,19 +92,16 @@ pub fn holds(
     KeyInventory { keys, authorities: trusted, issuer, certificate_expires_unix_s, signs }
 }
 
-/// Checks that a certificate of an external CA is this node's, and covers these roles.
-///
-/// # Errors
-/// The content of the certificate, and what it should be.
+/// Checks that an external certificate names this node and covers these roles.
 pub fn fits(leaf: &Certificate, node: &NodeName, roles: Option<&Roles>) -> Result<(), String> {
     let Subject::Node { name, roles: certified, .. } = &leaf.subject else {
         return Err(
-            "this certificate is a remote identity's: have one made for this node, see `[tls]` in docs/security.md".to_owned()
+            "this certificate belongs to a remote identity: issue one for this node, see `[tls]` in docs/security.md".to_owned()
         );
     };
     if name != node {
         return Err(format!(
-            "this certificate says CN {name}, but agent.toml says that this node is {node}: put this node's certificate there, or set `node` right"
+            "this certificate has CN {name}, but in agent.toml this node is {node}: install this node's certificate, or correct `node`"
         ));
     }
     let lacks: Vec<String> = roles
@@ -121,18 +114,19 @@ pub fn fits(leaf: &Certificate, node: &NodeName, roles: Option<&Roles>) -> Resul
         return Ok(());
     }
     Err(format!(
-        "this certificate says {certified}, but this node is to be more: have one made that also says {}",
+        "this certificate grants {certified}, but this node has more roles: issue one that also has {}",
         lacks.join(", ")
     ))
 }
 
-/// Whether a part of the state has changed that the renewal depends on. The rest of the state changes with every verdict.
+/// True if a part of the state that renewal depends on has changed. The rest changes with every
+/// verdict.
 pub fn differs(before: &ClusterState, after: &ClusterState) -> bool {
     let keys = |state: &ClusterState| state.security.keyring.keys.keys().copied().collect::<Vec<_>>();
     before.security.authorities != after.security.authorities || before.nodes != after.nodes || keys(before) != keys(after)
 }
 
-/// How long to wait after a failure: twice as long each time.
+/// Exponential backoff.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RetryPause(Duration);
 
@@ -140,7 +134,7 @@ impl RetryPause {
     const FIRST: Duration = Duration::from_secs(2);
     const LONGEST: Duration = Duration::from_secs(60);
 
-    /// Before the next attempt.
+    /// Returns the next delay.
     pub fn next(&mut self) -> Duration {
         let now = self.0;
         self.0 = (now * 2).min(Self::LONGEST);
@@ -154,7 +148,8 @@ impl Default for RetryPause {
     }
 }
 
-/// The CA keys that this node should have: a director needs those of every CA that issues or will issue, other nodes need none.
+/// The CA keys that this node needs: on a director the issuing and the upcoming one, otherwise
+/// none.
 pub fn wanted_authorities(record: &NodeRecord, authorities: &Authorities) -> BTreeSet<Fingerprint> {
     if !record.roles.has(Role::Director) {
         return BTreeSet::new();
@@ -207,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_is_renewed_after_two_thirds_of_its_life() {
+    fn certificate_is_renewed_at_two_thirds() {
         let (own, ca) = (own(Role::Director, OLD), authorities(Some(OLD)));
         assert_eq!(ask(Some(&own), Role::Director, &ca, 1199), None);
         assert_eq!(ask(Some(&own), Role::Director, &ca, 1200), Some(RenewalReason::Ends));
@@ -215,26 +210,26 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_of_the_future_is_replaced() {
+    fn future_certificate_is_replaced() {
         let (own, ca) = (own(Role::Director, OLD), authorities(Some(OLD)));
         assert_eq!(ask(Some(&own), Role::Director, &ca, 999), Some(RenewalReason::NotYet));
         assert_eq!(ask(Some(&own), Role::Director, &ca, 1000), None);
     }
 
     #[test]
-    fn another_ca_or_other_roles_ask_for_another_certificate() {
+    fn new_ca_or_roles_trigger_renewal() {
         let own = own(Role::Director, OLD);
         assert_eq!(ask(Some(&own), Role::Director, &authorities(Some(NEW)), 1000), Some(RenewalReason::Issuer));
         assert_eq!(ask(Some(&own), Role::RealServer, &authorities(Some(OLD)), 1000), Some(RenewalReason::Subject));
     }
 
     #[test]
-    fn certificates_of_somebody_elses_ca_are_not_ours_to_renew() {
+    fn external_certificates_are_not_renewed() {
         assert_eq!(ask(None, Role::Director, &authorities(None), 9999), None);
     }
 
     #[test]
-    fn a_certificate_of_a_ca_that_was_taken_on_stays_until_the_state_has_caught_up_or_it_ends() {
+    fn adopted_ca_is_kept_until_state_catches_up() {
         let (mut taken, own) = (BTreeSet::from([NEW]), own(Role::Director, NEW));
         let mut state = Authorities { trusted: [(OLD, vec![1])].into(), ..authorities(Some(OLD)) };
         let need = |state: &Authorities, taken: &BTreeSet<Fingerprint>, role, unix_s| {
@@ -242,17 +237,17 @@ mod tests {
         };
         taken = still_ahead(&taken, Some(NEW), &state);
         assert_eq!(taken, [NEW].into());
-        assert_eq!(need(&state, &taken, Role::RealServer, 1000), None, "what a state says that is behind does not count");
+        assert_eq!(need(&state, &taken, Role::RealServer, 1000), None, "a lagging state is ignored");
         assert_eq!(need(&state, &taken, Role::Director, 1200), Some(RenewalReason::Ends));
         state.trusted.insert(NEW, vec![2]);
         assert_eq!(still_ahead(&taken, Some(NEW), &state), BTreeSet::new(), "it has caught up");
         state.trusted.remove(&NEW);
-        assert_eq!(still_ahead(&taken, Some(OLD), &state), BTreeSet::new(), "this node has gone on to a ca that is known");
+        assert_eq!(still_ahead(&taken, Some(OLD), &state), BTreeSet::new(), "this node has moved to a known CA");
         assert_eq!(need(&state, &BTreeSet::new(), Role::Director, 1000), Some(RenewalReason::Issuer));
     }
 
     #[test]
-    fn who_has_no_certificate_says_so_and_is_not_taken_for_one_of_somebody_elses_ca() {
+    fn missing_certificate_reports_placeholder_issuer() {
         let said = holds(None, [KeyId(1)].into(), [OLD].into(), BTreeSet::new());
         assert_eq!((said.issuer, said.certificate_expires_unix_s), (Some(NOBODY), None));
         assert_eq!((said.keys, said.authorities), ([KeyId(1)].into(), [OLD].into()));
@@ -260,17 +255,17 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_for_another_name_or_fewer_roles_is_not_this_nodes() {
+    fn certificate_must_match_name_and_roles() {
         let leaf = own(Role::Director, OLD).leaf;
         let fits = |node: &str, roles: &[Role]| fits(&leaf, &node.parse().unwrap(), Roles::new(roles.iter().copied()).as_ref());
         assert_eq!(fits("n", &[Role::Director]), Ok(()));
-        assert_eq!(fits("n", &[]), Ok(()), "no roles are asked for");
-        assert!(fits("m", &[]).unwrap_err().contains("says CN n, but agent.toml says that this node is m"));
-        assert!(fits("n", &[Role::Director, Role::Witness]).unwrap_err().ends_with("also says OU lvs-witness"));
+        assert_eq!(fits("n", &[]), Ok(()), "no roles are required");
+        assert!(fits("m", &[]).unwrap_err().contains("has CN n, but in agent.toml this node is m"));
+        assert!(fits("n", &[Role::Director, Role::Witness]).unwrap_err().ends_with("also has OU lvs-witness"));
     }
 
     #[test]
-    fn only_keys_cas_and_members_wake_a_keeper() {
+    fn only_keys_cas_and_members_trigger_renewal() {
         let before = fixture::cluster();
         let mut after = before.clone();
         after.apply(&Command::Verdicts(vec![fixture::verdict_change("http", "r1", Verdict::Up, "up")])).unwrap();
@@ -280,14 +275,14 @@ mod tests {
     }
 
     #[test]
-    fn pauses_double_up_to_a_minute() {
+    fn backoff_doubles_up_to_a_minute() {
         let mut pause = RetryPause::default();
         let seconds: Vec<u64> = (0..7).map(|_| pause.next().as_secs()).collect();
         assert_eq!(seconds, [2, 4, 8, 16, 32, 60, 60]);
     }
 
     #[test]
-    fn directors_have_the_keys_of_the_ca_that_issues_and_of_the_next() {
+    fn directors_need_issuing_and_upcoming_keys() {
         let rotating = Authorities { upcoming: Some(NEW), ..authorities(Some(OLD)) };
         assert_eq!(wanted_authorities(&record(Role::Director), &rotating), [OLD, NEW].into());
         assert_eq!(wanted_authorities(&record(Role::RealServer), &rotating), BTreeSet::new());

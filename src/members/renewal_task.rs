@@ -1,6 +1,8 @@
-//! Keeps this node's certificate, its trusted CAs and a director's CA keys as the cluster has them, and keeps TLS up to date with them.
+//! Keeps this node's certificate, trusted CAs and CA keys in line with the cluster state, and
+//! updates TLS with them.
 //!
-//! Each part runs even if another one fails, and the key inventory is always published: a rotation waits for it.
+//! Each step runs even if another fails, and the key inventory is always published, because
+//! rotations wait for it.
 
 use super::{
     renewal::{self, OwnCertificate, RetryPause},
@@ -30,27 +32,25 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use zeroize::Zeroizing;
 
-/// How often validity is checked, and the files of an external CA are read.
+/// Interval for checking validity and rereading the files of an external CA.
 const LOOK: Duration = Duration::from_secs(60);
 
-/// The credentials with which a member starts, from its files.
-///
-/// # Errors
-/// In one line, with what to do.
+/// Loads a member's credentials from its files. The error is one line, with the next step.
 pub fn load(config: &AgentConfig) -> Result<Credentials, String> {
     let (presented, trust) = match &config.tls {
-        // The cluster may have granted roles that agent.toml does not name; a certificate that lacks them shows in the status.
+        // The cluster may have granted roles that agent.toml does not list. `status` reports a
+        // certificate that lacks them.
         Some(tls) => external(config, tls, None)?,
         None => own_files(config)?,
     };
     Credentials::new(presented, trust).map_err(|error| error.to_string())
 }
 
-/// The credentials that agent.toml's `[tls]` names, if the certificate is this node's, covers these roles and is of that CA. Its dates are not
-/// checked here: every peer checks them in the handshake.
+/// Loads the credentials from `[tls]` and checks the name, the roles and the issuer. Dates are left
+/// to the peers' handshakes.
 ///
 /// # Errors
-/// In one line: which file, what it says, what it should say.
+/// One line with the file, what it contains and what is expected.
 pub fn external(config: &AgentConfig, tls: &TlsConfig, roles: Option<&Roles>) -> Result<(Option<Presented>, Trust), String> {
     let (chain, key) = files::external(&tls.certificate, &tls.key).map_err(|error| with_sources(&error))?;
     let authorities = files::external_authorities(&tls.ca).map_err(|error| with_sources(&error))?;
@@ -59,7 +59,7 @@ pub fn external(config: &AgentConfig, tls: &TlsConfig, roles: Option<&Roles>) ->
     renewal::fits(&leaf, &config.node, roles).map_err(|why| format!("{file}: {why}"))?;
     let now = BootClock.unix_now().as_secs().clamp(leaf.not_before_unix_s, leaf.not_after_unix_s);
     tls::verify(&chain, &authorities, now).map_err(|why| {
-        format!("{file} is not of the ca in {}: {why}; put the ca of this cluster's certificates there", tls.ca.display())
+        format!("{file} was not issued by the CA in {}: {why}; put the CA of this cluster's certificates there", tls.ca.display())
     })?;
     Ok((Some(Presented { chain, key }), Trust::Authorities(authorities)))
 }
@@ -73,28 +73,25 @@ fn own_files(config: &AgentConfig) -> Result<(Option<Presented>, Trust), String>
     Ok((presented, Trust::Authorities(trusted)))
 }
 
-/// The inputs and outputs of one member's certificate renewal.
+/// The inputs and outputs of the renewal task.
 pub struct Renewal {
-    /// This node's configuration.
     pub config: Arc<AgentConfig>,
-    /// This member: its replicated state, and the directors to ask for a certificate.
     pub member: ClusterMember,
-    /// The credentials that the renewal keeps up to date.
+    /// Updated in place.
     pub credentials: Credentials,
-    /// The key inventory that this node publishes.
+    /// Published through gossip.
     pub holds: watch::Sender<KeyInventory>,
-    /// What has failed at two attempts in a row; for the status.
+    /// Errors that occurred twice in a row, for `status`.
     pub troubles: watch::Sender<Vec<String>>,
-    /// The lock that allows writing this node's keys and certificates.
+    /// Lock this before writing key or certificate files.
     pub key_files: Arc<Mutex<()>>,
-    /// Notified when another task has written them, or when the files of `[tls]` are to be read now.
+    /// Triggers a poll after another task has written those files, or to reread `[tls]`.
     pub look_now: Arc<Notify>,
 }
 
 impl Renewal {
-    /// Runs the renewal until `shutdown`.
     pub async fn run(mut self, shutdown: CancellationToken) {
-        // Every file is written whole or not at all, so it may be stopped anywhere.
+        // Files are written atomically, so the task can be cancelled anywhere.
         tokio::select! {
             () = shutdown.cancelled() => {}
             () = self.keep() => {}
@@ -109,14 +106,14 @@ impl Renewal {
             let troubles = self.look().await;
             for why in &troubles {
                 if let Some(times) = failing.due(&(), why, BootClock.now()) {
-                    tracing::warn!(why, times, "certificate renewal failed in part, trying again");
+                    tracing::warn!(why, times, "a certificate renewal step failed, retrying");
                 }
             }
             let lasting: Vec<String> = troubles.iter().filter(|why| before.contains(*why)).cloned().collect();
             send_news(&self.troubles, lasting);
             let again = if troubles.is_empty() { LOOK } else { pause.next() };
             before = troubles;
-            // All are cancel-safe.
+            // All arms are cancel-safe.
             tokio::select! {
                 () = sleep(again) => if before.is_empty() { pause = RetryPause::default() },
                 () = self.look_now.notified() => pause = RetryPause::default(),
@@ -130,10 +127,10 @@ impl Renewal {
         }
     }
 
-    /// Does each part that can be done. Gives the failures with their reasons.
+    /// Runs every step and returns the errors.
     async fn look(&self) -> Vec<String> {
         let _turn = self.key_files.lock().await;
-        // The holder of the lock before this task may have changed the files.
+        // Read the state after locking: the previous lock holder may have changed the files.
         let state = self.member.raft().state().borrow().clone();
         let Some(record) = state.nodes.get(&self.config.node) else { return Vec::new() };
         let mut troubles = Vec::new();
@@ -157,7 +154,7 @@ impl Renewal {
         troubles
     }
 
-    /// Reads the files of an external CA again. Wrong ones are not used.
+    /// Rereads the files of an external CA. Invalid ones are not used.
     fn take_external(&self, state: &ClusterState, record: &NodeRecord, tls: &TlsConfig) -> Result<(), String> {
         let taken = external(&self.config, tls, Some(&record.roles)).and_then(|(presented, trust)| {
             let until = presented.as_ref().map(|own| leaf(&own.chain)).transpose()?.map(|leaf| leaf.not_after_unix_s);
@@ -168,11 +165,11 @@ impl Renewal {
         let keys = state.security.keyring.keys.keys().copied().collect();
         let authorities = state.security.authorities.trusted.keys().copied().collect();
         self.say(KeyInventory { keys, authorities, certificate_expires_unix_s, ..KeyInventory::default() });
-        taken.map(|_| ()).map_err(|why| format!("{why} (the certificate that was read before stays in use)"))
+        taken.map(|_| ()).map_err(|why| format!("{why} (the previous certificate stays in use)"))
     }
 
-    /// Trusts new CAs before any node presents their certificates, and old ones until the cluster drops them. Gives the CAs that `join` with a token
-    /// has added and that the state does not know yet.
+    /// Updates the trusted CAs: new ones before any node presents their certificates, old ones
+    /// until the cluster drops them. Returns the adopted CAs that the state does not know yet.
     fn trust(&self, state: &ClusterState) -> Result<Vec<Vec<u8>>, String> {
         let dir = &self.config.data_dir;
         let authorities = &state.security.authorities;
@@ -182,20 +179,21 @@ impl Renewal {
             taken.iter().filter(|der| still.contains(&crate::link::fingerprint::fingerprint(der))).cloned().collect();
         if ahead.len() < taken.len() {
             files::save_ahead(dir, &ahead).map_err(|error| with_sources(&error))?;
-            tracing::info!("the state now knows the ca that the join token named");
+            tracing::info!("the cluster state now contains the CA from the join token");
         }
         let trusted: Vec<Vec<u8>> = authorities.trusted.values().chain(&ahead).cloned().collect();
         let before = files::trusted(dir).map_err(|error| with_sources(&error))?;
         if !trusted.is_empty() && trusted != before {
             files::save_trusted(dir, &trusted).map_err(|error| with_sources(&error))?;
-            tracing::info!(cas = trusted.len(), "trusted cas changed");
+            tracing::info!(cas = trusted.len(), "trusted CAs changed");
         }
         // `join` may also have written the file.
         self.speak()?;
         Ok(ahead)
     }
 
-    /// Fetches the CA keys that a director needs, so that every director can sign. Gives the keys that could not be fetched.
+    /// Fetches missing CA keys, so that every director can sign, and wipes unneeded ones. Returns
+    /// the errors.
     async fn authorities(&self, state: &ClusterState, record: &NodeRecord) -> Vec<String> {
         let dir = &self.config.data_dir;
         let wanted = renewal::wanted_authorities(record, &state.security.authorities);
@@ -216,7 +214,7 @@ impl Renewal {
     async fn fetch_authority(&self, fingerprint: Fingerprint, certificate: &[u8]) -> Result<(), String> {
         let key = self.member.fetch_authority(fingerprint).await.map_err(|error| {
             format!(
-                "the key of ca {fingerprint} cannot be fetched: {error}; if no director has it any more, run `lvs-agent ca rotate` on one"
+                "cannot fetch the key of CA {fingerprint}: {error}; if no director has it any more, run `lvs-agent ca rotate` on one"
             )
         })?;
         let authority = Authority::from_parts(certificate, &key).map_err(|error| error.to_string())?;
@@ -233,7 +231,7 @@ impl Renewal {
             (Some(need), _) => self.renew(need, ahead).await,
             (None, Some(own)) => Ok(own),
             (None, None) => {
-                Err("this node has no certificate, and the cluster has no ca of its own: see [tls] in docs/security.md"
+                Err("this node has no certificate, and the cluster has no built-in CA: see [tls] in docs/security.md"
                     .to_owned())
             }
         }
@@ -243,7 +241,7 @@ impl Renewal {
         let dir = &self.config.data_dir;
         let key = files::node_key(dir).map_err(|error| with_sources(&error))?;
         let asked = self.member.request_certificate(authority::request(&key), ahead).await;
-        let chain = asked.map_err(|error| format!("no new certificate ({need}): {error}"))?;
+        let chain = asked.map_err(|error| format!("cannot renew the certificate ({need}): {error}"))?;
         let own = read(&chain)?;
         files::save_certificate(dir, &chain).map_err(|error| with_sources(&error))?;
         self.speak()?;
@@ -280,12 +278,12 @@ fn fingerprints(certificates: &[Vec<u8>]) -> BTreeSet<Fingerprint> {
 }
 
 fn leaf(chain: &[Vec<u8>]) -> Result<Certificate, String> {
-    let leaf = chain.first().ok_or("there is no certificate")?;
+    let leaf = chain.first().ok_or("the certificate chain is empty")?;
     Certificate::parse(leaf).map_err(|error| error.to_string())
 }
 
 fn read(chain: &[Vec<u8>]) -> Result<OwnCertificate, String> {
-    let issuer = chain.get(1).ok_or("a certificate came without its ca's")?;
+    let issuer = chain.get(1).ok_or("the certificate chain lacks its CA")?;
     Ok(OwnCertificate { leaf: leaf(chain)?, issuer: crate::link::fingerprint::fingerprint(issuer) })
 }
 

@@ -1,4 +1,4 @@
-//! The request to become a member: its content, its signatures, and the answers.
+//! The join request, its signatures and its responses.
 
 use crate::{
     link::{
@@ -12,52 +12,48 @@ use crate::{
 use serde::{Deserialize, Serialize};
 use std::{fmt, net::SocketAddr};
 
-/// Longest request before it is signed: names, roles, addresses, keys.
+/// Size limit of the request before signing.
 pub const MAX_REQUEST_BYTES: usize = 2 << 10;
-/// Longest version text that is accepted for the log.
+/// Size limit of the version string, which is logged.
 const MAX_VERSION_BYTES: usize = 64;
 
-/// A node wants to become a member, or a member tells that it comes back with another address or zone.
+/// A request to become a member, or to update a member's address or zone.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct JoinRequest {
-    /// Its name.
     pub name: NodeName,
-    /// The roles it wants; a member that comes back keeps those it has.
+    /// The requested roles. A returning member keeps its own.
     pub roles: Roles,
-    /// Its gossip and Raft address.
+    /// The gossip and Raft address.
     pub addr: SocketAddr,
-    /// What fails together with it.
     pub zone: Option<ZoneName>,
-    /// The public key of the node. The request is signed with it, too.
+    /// The node's public key, which also signs the request.
     pub key: PublicKey,
-    /// The agent's version; for the log.
+    /// The agent's version, for logging.
     pub version: String,
-    /// The profile its configuration asks for; `None`: whatever the cluster has.
+    /// The required timing profile; `None` accepts the cluster's.
     pub timing: Option<TimingProfile>,
-    /// The cluster and the number whose data the node already has.
+    /// The cluster and node ID of the node's existing data, if any.
     pub known: Option<(String, NodeId)>,
-    /// The cluster's CA as the seed has shown it, so that a request for one cluster is worth nothing in another; `None` with an external CA.
+    /// The CA that the seed presented, which binds the request to one cluster. `None` with an
+    /// external CA.
     pub authority: Option<Fingerprint>,
-    /// When it was signed, by the node's clock. Unix seconds.
+    /// The signing time by the node's clock.
     pub at_unix_s: u64,
 }
 
-/// A request as its node signed it. Members pass it on unchanged; the leader decodes it and decides.
+/// A signed request. Members forward it unchanged, and the leader decides.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct SignedJoin {
-    /// The [`JoinRequest`], encoded once: what is signed is what is read.
+    /// The encoded [`JoinRequest`], so that exactly the signed bytes are decoded.
     pub request: Vec<u8>,
-    /// By the node's key.
+    /// Signature by the node key.
     pub by_node: Signature,
-    /// The token that lets the node in, and the token's signature.
+    /// The token's ID and signature.
     pub by_token: Option<(TokenId, Signature)>,
 }
 
 impl SignedJoin {
-    /// Signs a request.
-    ///
-    /// # Errors
-    /// The request is too long.
+    /// Signs a request. Fails if it is too long.
     pub fn sign(request: &JoinRequest, key: &NodeKey, token: Option<&JoinToken>) -> Result<Self, CodecError> {
         let request = codec::encode(request, MAX_REQUEST_BYTES)?;
         let by_node = key.sign(Purpose::Join, &request);
@@ -65,7 +61,7 @@ impl SignedJoin {
         Ok(Self { request, by_node, by_token })
     }
 
-    /// Checks the node's signature and decodes the request, once; the result is given to the deciding code.
+    /// Decodes the request and verifies the node's signature.
     ///
     /// # Errors
     /// [`JoinRefusal::Unreadable`], [`JoinRefusal::Forged`].
@@ -82,7 +78,7 @@ impl SignedJoin {
     }
 }
 
-/// A request that was signed with the key in it. Whether the node may join is decided elsewhere.
+/// A request with a valid self-signature. It is not authorised yet.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct VerifiedJoin {
     request: JoinRequest,
@@ -90,200 +86,180 @@ pub struct VerifiedJoin {
 }
 
 impl VerifiedJoin {
-    /// What is asked.
     pub fn request(&self) -> &JoinRequest {
         &self.request
     }
 
-    /// The request as its node signed it, to be passed on.
+    /// The original signed form, for forwarding.
     pub fn signed(&self) -> &SignedJoin {
         &self.signed
     }
 
-    /// The token that is to let the node in.
+    /// The ID of the token, if one is used.
     pub fn token(&self) -> Option<TokenId> {
         self.signed.by_token.as_ref().map(|(id, _)| *id)
     }
 
-    /// Whether the request was signed with this token's key.
+    /// True if the request is signed with this token key.
     pub fn is_by(&self, token: &PublicKey) -> bool {
         let signed = &self.signed;
         signed.by_token.as_ref().is_some_and(|(_, signature)| verify(token, Purpose::Token, &signed.request, signature))
     }
 }
 
-/// The node is a member.
+/// The response to an admitted node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct JoinAccepted {
-    /// The cluster.
     pub cluster_id: String,
-    /// Its number.
+    /// The node's ID.
     pub id: NodeId,
-    /// The cluster's rhythm.
     pub timing: TimingProfile,
     /// All members.
     pub nodes: Vec<NodeRecord>,
-    /// Certificates (DER) of the CAs that are trusted; none where they come from elsewhere.
+    /// The trusted CAs (DER). Empty with an external CA.
     pub authorities: Vec<Vec<u8>>,
 }
 
 impl JoinAccepted {
-    /// The members that sign certificates.
     pub fn directors(&self) -> impl Iterator<Item = &NodeRecord> {
         self.nodes.iter().filter(|node| node.roles.has(Role::Director))
     }
 }
 
-/// The node was not let in.
+/// The reason for rejecting a join request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
 pub enum JoinRefusal {
-    /// Profiles differ.
-    #[error("the cluster's timing profile is `{cluster}`, this node's `{asked}`: set `timing = \"{cluster}\"` in agent.toml")]
+    #[error("the cluster's timing profile is `{cluster}`, but this node's is `{asked}`: set `timing = \"{cluster}\"` in agent.toml")]
     Timing {
-        /// The cluster's.
         cluster: TimingProfile,
-        /// The node's.
         asked: TimingProfile,
     },
-    /// A living member has the name.
+    /// A live member has the name.
     #[error(
-        "a node at {addr} is called {name}, and is still heard or was let in a moment ago: give this node another name; or, if it shall take that one's \
-         place, stop that one and wait until `lvs-agent node list` shows it as not heard, or run `lvs-agent node remove {name}` on a director"
+        "the name {name} belongs to the node at {addr}, which is still reachable or was just admitted: give this node another name; or, to replace that node, stop that one and wait until `lvs-agent node list` shows it as unreachable, or run `lvs-agent node remove {name}` on a director"
     )]
     NameTaken {
-        /// The name.
         name: NodeName,
-        /// Who has it.
         addr: SocketAddr,
     },
-    /// The node has another cluster's data.
-    #[error("this node has data of cluster {theirs}, the seed belongs to {ours}: run `lvs-agent leave` here to join anew")]
+    #[error("this node has data from cluster {theirs}, but the seed belongs to {ours}: run `lvs-agent leave` here, then join again")]
     OtherCluster {
-        /// What the node has.
+        /// The joining node's cluster.
         theirs: String,
-        /// The seed's.
+        /// The seed's cluster.
         ours: String,
     },
-    /// The node's number is no member's any more.
+    /// The node's ID no longer belongs to a member.
     #[error(
-        "{id} is no member any more, it left or was replaced: run `lvs-agent leave` here, then `lvs-agent join SEED --token T`"
+        "{id} is no longer a member; it left or was replaced: run `lvs-agent leave` here, then `lvs-agent join SEED --token T`"
     )]
     Forgotten {
-        /// The number.
         id: NodeId,
     },
-    /// The node has a member's data, but not its key.
+    /// The node has a member's data but not its key.
     #[error(
-        "{id} is a member with another key than this node's node.key: run `lvs-agent leave` here, then `lvs-agent join SEED --token T`"
+        "{id} is registered with a different key than this node's node.key: run `lvs-agent leave` here, then `lvs-agent join SEED --token T`"
     )]
     OtherKey {
-        /// The number.
         id: NodeId,
     },
     /// Another member has the node's key.
-    #[error("{name} at {addr} has the same node.key, so this data directory is a copy: remove it and join anew")]
+    #[error("{name} at {addr} has the same node.key, so this data directory is a copy: remove it and join again")]
     KeyTaken {
-        /// Who has it.
         name: NodeName,
-        /// Where.
         addr: SocketAddr,
     },
-    /// A member comes back and wants to be more than it is.
+    /// A returning member requests more roles than it has.
     #[error(
-        "{name} is {has} in this cluster, not {asked}: run `lvs-agent node rename-roles {name} --roles {asked}` on a director"
+        "{name} has the roles {has} in this cluster, not {asked}: run `lvs-agent node set-roles {name} --roles {asked}` on a director"
     )]
     Roles {
-        /// The member.
         name: NodeName,
-        /// What it is, separated by commas.
+        /// Its roles, comma-separated.
         has: String,
-        /// What it wants to be.
+        /// The requested roles.
         asked: String,
     },
-    /// The node has no token, and nothing else lets it in.
     #[error(
-        "a node that is no member needs a token: run `lvs-agent token create --roles {roles}` on a director, and here `lvs-agent join SEED --token T`"
+        "a new node needs a token: run `lvs-agent token create --roles {roles}` on a director, then `lvs-agent join SEED --token T` here"
     )]
     NoToken {
-        /// What it wants to be, separated by commas.
+        /// The requested roles, comma-separated.
         roles: String,
     },
-    /// The token's id is known, but its signature is wrong.
-    #[error("token {0} has not signed this request: copy the token again, whole")]
+    /// The token's ID is known, but its signature is wrong.
+    #[error("the request has no valid signature from token {0}: copy the whole token again")]
     ForgedToken(TokenId),
     /// The node's own signature is wrong.
     #[error(
-        "the request is not signed with the key that it names: run `lvs-agent join` again; if that stays so, install the same lvs-agent version on both"
+        "the request is not signed with the key that it contains: run `lvs-agent join` again; if this persists, install the same lvs-agent version on both nodes"
     )]
     Forged,
-    /// Signed for another cluster, or under a CA that is trusted no more.
+    /// Signed for another cluster, or for a CA that is no longer trusted.
     #[error(
-        "the request was signed for another CA than this cluster's: make a token with `lvs-agent token create` on a director"
+        "the request was signed for a CA that this cluster does not use: run `lvs-agent token create` on a director for a new token"
     )]
     OtherAuthority,
-    /// Signed long ago, or in the future.
-    #[error("the request was signed {} s {} by this cluster's clock: set this node's clock right", .s.unsigned_abs(), if *.s < 0 { "ahead" } else { "ago" })]
+    /// Signed too long ago, or in the future.
+    #[error("the request was signed {} s {} by this cluster's clock: set this node's clock correctly", .s.unsigned_abs(), if *.s < 0 { "ahead" } else { "ago" })]
     Clock {
-        /// How long ago.
+        /// The request's age in seconds.
         s: i64,
     },
-    /// The cluster uses an external CA, and the node has shown no certificate.
-    #[error("this cluster's certificates come from your own CA: set `[tls]` in this node's agent.toml")]
+    /// The cluster uses an external CA, and the node presented no certificate.
+    #[error("this cluster uses an external CA: set `[tls]` in this node's agent.toml")]
     NoCertificate,
-    /// The certificate does not cover the name or the roles that are asked for.
+    /// The certificate does not cover the requested name or roles.
     #[error(
-        "this node's certificate says {has}, it asks to be {asked}: have a certificate made that says so, see `[tls]` in agent.toml"
+        "this node's certificate is for {has}, but it requests {asked}: install a matching certificate, see `[tls]` in agent.toml"
     )]
     Certificate {
         /// Name and roles in the certificate.
         has: String,
-        /// Name and roles that are asked for.
+        /// The requested name and roles.
         asked: String,
     },
-    /// Only the leader may see the certificate.
-    #[error("the leader at {0} decides: run `lvs-agent join {0}`")]
+    /// The certificate must be presented to the leader directly.
+    #[error("the request must go to the leader at {0}: run `lvs-agent join {0}`")]
     AskLeader(SocketAddr),
-    /// No node can be reached there.
-    #[error("{0} is no address of a node: set `address` in agent.toml to where the others reach this one")]
+    #[error("{0} is not a usable node address: set `address` in agent.toml to where other nodes can reach this one")]
     Address(SocketAddr),
-    /// The bytes are no request.
-    #[error("the request is not understood ({0}): install the same lvs-agent version on both")]
+    #[error("the request cannot be decoded ({0}): install the same lvs-agent version on both nodes")]
     Unreadable(String),
-    /// Refused too often lately.
+    /// Rate limited.
     #[error("too many requests from this address were refused: wait {wait_s} s and try again")]
     TooOften {
-        /// How long.
         wait_s: u64,
     },
-    /// The cluster's rules forbid it.
+    /// The state machine rejects the change.
     #[error("{0}")]
     Refused(CommandRefusal),
-    /// No leader can decide now.
     #[error(
-        "the cluster has no leader with a majority behind it: {0}; run `lvs-agent join` again once `lvs-agent status` on a member shows a quorum"
+        "the cluster has no quorum: {0}; run `lvs-agent join` again once `lvs-agent status` on a member shows one"
     )]
     NoQuorum(String),
 }
 
 impl JoinRefusal {
-    /// The refusal depends on the cluster, not on the node: the request is to be tried again, and is not counted against the rate limit.
+    /// True if the refusal is not the node's fault, so the request may be retried and does not
+    /// count against the rate limit.
     pub fn is_passing(&self) -> bool {
         matches!(self, JoinRefusal::NoQuorum(_) | JoinRefusal::AskLeader(_) | JoinRefusal::TooOften { .. })
     }
 }
 
-/// Roles as the command line takes them.
+/// Formats roles as on the command line.
 pub fn comma_separated(roles: &Roles) -> String {
     roles.iter().map(|role| role.to_string()).collect::<Vec<_>>().join(",")
 }
 
-/// Why no certificate was signed.
+/// The reason for rejecting a certificate request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
 pub enum CertifyRefusal {
     /// This node has no CA key.
     #[error("only a director with the CA's key signs certificates: ask {}", Names(directors))]
     NotHere {
-        /// Directors that may have it.
+        /// Directors that may have the key.
         directors: Vec<NodeName>,
     },
     /// No member has that key.
@@ -291,16 +267,15 @@ pub enum CertifyRefusal {
         "no member of this cluster has this node's key: it was removed, or never joined; run `lvs-agent join SEED --token T` here"
     )]
     NoMember,
-    /// The cluster has no CA.
-    #[error("this cluster's certificates come from your own CA: set `[tls]` in agent.toml")]
+    /// The cluster uses an external CA.
+    #[error("this cluster uses an external CA: set `[tls]` in agent.toml")]
     NotOurs,
     /// The request is malformed.
     #[error("{0}")]
     Request(String),
-    /// Refused too often lately.
+    /// Rate limited.
     #[error("too many requests from this address were refused: wait {wait_s} s and try again")]
     TooOften {
-        /// How long.
         wait_s: u64,
     },
 }

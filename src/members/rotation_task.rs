@@ -1,4 +1,5 @@
-//! Proposes the next step of a key or CA rotation while this node leads, and begins one when a node has left that knows the gossip key.
+//! On the leader, proposes the next step of a key or CA rotation, and starts one after a node that
+//! knows the gossip key has left.
 
 use super::key_inventory::key_inventory;
 use crate::{
@@ -21,14 +22,15 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use zeroize::Zeroizing;
 
-/// How often the age of the keys is checked, besides whenever something changes.
+/// Interval for checking key ages, in addition to waking on changes.
 const EVERY: Duration = Duration::from_secs(1);
-/// Deadline of one proposal. A step that was not committed is proposed again at the next tick.
+/// Timeout per proposal. An uncommitted step is proposed again at the next tick.
 const PROPOSAL: Duration = Duration::from_secs(1);
-/// Pause after a proposal that failed, and longest wait until one that was committed shows in the state.
+/// Delay after a failed proposal.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Since when this leader has seen the present gossip key and CA in use. Empty while it does not lead: a new leader counts anew, and so later.
+/// When this leader first saw the current gossip key and CA in use. A new leader starts over, which
+/// only delays the rotation.
 #[derive(Default)]
 struct Ages {
     key: Option<(KeyId, BootInstant)>,
@@ -52,7 +54,7 @@ fn age<T>(seen: Option<&(T, BootInstant)>, now: BootInstant) -> Duration {
     seen.map_or(Duration::ZERO, |(_, since)| now.saturating_since(*since))
 }
 
-/// Carries rotations on for as long as `node` leads with a quorum behind it.
+/// Advances rotations while this node leads with a quorum.
 pub async fn run(node: NodeName, raft: RaftNode, mut view: watch::Receiver<Arc<ClusterView>>, shutdown: CancellationToken) {
     let mut state = raft.state();
     let mut standing = raft.view();
@@ -60,10 +62,10 @@ pub async fn run(node: NodeName, raft: RaftNode, mut view: watch::Receiver<Arc<C
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut ages, mut failing) = (Ages::default(), Repeats::default());
     loop {
-        // Watches keep what they have not delivered, and a tick that was missed comes again, so all arms are cancel-safe.
+        // All arms are cancel-safe.
         tokio::select! {
             () = shutdown.cancelled() => return,
-            // Who does not lead waits for nothing that comes with time.
+            // Only the leader needs the timer.
             _ = tick.tick(), if raft.is_leader_with_quorum() => {}
             changed = view.changed() => if changed.is_err() { return },
             changed = state.changed() => if changed.is_err() { return },
@@ -79,7 +81,7 @@ pub async fn run(node: NodeName, raft: RaftNode, mut view: watch::Receiver<Arc<C
         let wanted = wanted(&node, &known, &standing.borrow(), &view.borrow_and_update(), &ages, now);
         let Some(wanted) = wanted else { continue };
         tokio::select! {
-            // A proposal that is cancelled may still be committed; the next leader sees it.
+            // A cancelled proposal may still be committed; the next leader sees it.
             () = shutdown.cancelled() => return,
             () = carry_out(&raft, &known, wanted, &mut failing) => {}
         }
@@ -108,20 +110,20 @@ fn wanted(
 
 async fn carry_out(raft: &RaftNode, before: &ClusterState, wanted: Wanted, failing: &mut Repeats<()>) {
     let Some(change) = change(wanted, &before.security) else {
-        tracing::error!("no random bytes for a new gossip key");
+        tracing::error!("cannot get random bytes for a new gossip key");
         return sleep(PAUSE).await;
     };
     tracing::info!(?wanted, "next step of the key rotation");
-    // A change that is committed but not yet in the state would be proposed again.
+    // Wait until the change is applied, or it would be proposed again.
     if let Err(error) = raft.propose_and_see(Command::Security(change), PROPOSAL).await {
         if let Some(times) = failing.due(&(), &error.to_string(), BootClock.now()) {
-            tracing::warn!(?wanted, %error, times, "key rotation step failed, trying again");
+            tracing::warn!(?wanted, %error, times, "key rotation step failed, retrying");
         }
         sleep(PAUSE).await;
     }
 }
 
-/// `None` when the system gives no random bytes.
+/// Returns `None` if the system RNG fails.
 fn change(wanted: Wanted, security: &Security) -> Option<SecurityChange> {
     Some(match wanted {
         Wanted::AddKey => SecurityChange::KeyAdded { key: new_key()?, departures: Some(security.keyring.departures) },
@@ -132,7 +134,7 @@ fn change(wanted: Wanted, security: &Security) -> Option<SecurityChange> {
     })
 }
 
-/// A gossip key from the system's randomness; `None` when it gives none.
+/// Generates a gossip key. Returns `None` if the system RNG fails.
 pub fn new_key() -> Option<Secret> {
     let mut bytes = Zeroizing::new([0; 32]);
     SystemRandom::new().fill(bytes.as_mut_slice()).ok()?;

@@ -1,4 +1,4 @@
-//! This node as a member of its cluster: its Raft, served at its address, and what members do for each other.
+//! A running cluster member: its Raft and the services that it offers to other members.
 
 use super::{io::identity::NodeIdentity, recent_admissions::RecentAdmissions};
 use crate::{link::parcel::ParcelInbox, peers::VisitInbox, raft::RaftNode};
@@ -13,7 +13,7 @@ mod start;
 
 pub use start::{MemberSettings, MemberStartError};
 
-/// This node as a member. Clones are handles to the same.
+/// A handle to this node's membership. Clones share state.
 #[derive(Clone)]
 pub struct ClusterMember {
     inner: Arc<Inner>,
@@ -30,17 +30,16 @@ struct Inner {
 }
 
 impl ClusterMember {
-    /// This node's Raft.
     pub fn raft(&self) -> &RaftNode {
         &self.inner.raft
     }
 
-    /// The inbox for parcels of other members.
+    /// The inbox for other members' bulk messages.
     pub fn parcels(&self) -> &ParcelInbox {
         &self.inner.parcels
     }
 
-    /// Where other members' questions about this machine wait.
+    /// The inbox for other members' requests about this machine.
     pub fn visits(&self) -> &VisitInbox {
         &self.inner.visits
     }

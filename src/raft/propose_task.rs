@@ -22,7 +22,7 @@ use openraft::{
 use std::{net::SocketAddr, time::Duration};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-/// How long a leader waits for a commit before reporting the outcome as unknown.
+/// Commit timeout, after which the leader reports the outcome as unknown.
 const COMMIT_DEADLINE: Duration = Duration::from_secs(3);
 
 #[derive(Debug, thiserror::Error)]

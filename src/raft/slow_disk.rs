@@ -71,7 +71,7 @@ mod tests {
     const SLOW: Duration = Duration::from_millis(600);
 
     #[test]
-    fn a_failed_round_on_a_slow_disk_reserves_the_next_ones() {
+    fn failed_round_on_slow_disk_reserves_terms() {
         let mut disk = SlowDisk::default();
         disk.committed(SLOW);
         assert_eq!(disk.vote_to_store(Vote::new(5, 2)), Some(Vote::new(5, 2)));

@@ -1,4 +1,4 @@
-//! The handle of this node's Raft. `start` makes it, `stop` ends it.
+//! The handle to this node's Raft.
 
 use super::{
     RaftView,
@@ -45,13 +45,12 @@ pub(crate) use found::{FoundError, Founder, create_log, discard_log, found};
 pub use replica::{FetchedState, NewerReplica};
 pub use start::RaftSettings;
 
-/// openraft with our state machine.
 pub(super) type OurRaft = Raft<TypeConfig, StateMachine>;
 
-/// The task that answers other nodes.
+/// Name of the task that serves other nodes' requests.
 const PEER_SERVER: &str = "peer server";
 
-/// This node's Raft. Clones are handles to the same.
+/// A handle to this node's Raft. Clones share state.
 #[derive(Clone)]
 pub struct RaftNode {
     inner: Arc<Inner>,
@@ -62,7 +61,7 @@ struct Inner {
     name: NodeName,
     directory: Directory,
     timing: RaftTiming,
-    /// How long a lease of a VIP lasts.
+    /// The duration of a VIP lease.
     ttl: Duration,
     raft: OurRaft,
     log: LogStore,
@@ -73,65 +72,62 @@ struct Inner {
     leaving: AtomicBool,
     live: watch::Receiver<BTreeSet<NodeName>>,
     published: watch::Receiver<Published>,
-    /// For the one who writes them down.
+    /// Taken once, by the task that records events.
     events: Mutex<Option<broadcast::Receiver<Arc<Vec<Event>>>>>,
     state: watch::Receiver<Arc<ClusterState>>,
     first_state: watch::Receiver<Arc<ClusterState>>,
     applied: watch::Receiver<Arc<AppliedState>>,
-    /// See [`RaftNode::last_conflict`].
     conflict: Mutex<Option<(NodeId, BootInstant)>>,
-    /// The last entry that this node has acknowledged as stored, and to which leader.
+    /// The last entry that this node acknowledged as stored, and to which leader.
     acknowledged: Mutex<Option<(Vote, LogId)>>,
     view: watch::Receiver<RaftView>,
     liveness: watch::Receiver<Arc<Liveness>>,
     fault: watch::Receiver<Option<RaftFault>>,
-    /// Cancelled when the agent wants Raft to stop: no new work is begun.
+    /// Cancelled to request a stop. No new work starts afterwards.
     shutdown: CancellationToken,
-    /// Cancelled when leadership is handed over: no question is answered any more.
+    /// Cancelled once leadership has been handed over. No requests are served afterwards.
     halt: CancellationToken,
     tasks: Tasks,
     stopped: CancellationToken,
 }
 
 impl RaftNode {
-    /// The cluster's state as far as this node has applied it.
+    /// The cluster state as applied on this node.
     pub fn state(&self) -> watch::Receiver<Arc<ClusterState>> {
         self.inner.state.clone()
     }
 
-    /// The same, for the one task that runs before all others when it changes: that which carries it into the kernel.
+    /// Like [`RaftNode::state`], but woken first. Reserved for the task that updates the kernel.
     pub fn first_state(&self) -> watch::Receiver<Arc<ClusterState>> {
         self.inner.first_state.clone()
     }
 
-    /// The leader, voters and quorum, as far as this node knows.
     pub fn view(&self) -> watch::Receiver<RaftView> {
         self.inner.view.clone()
     }
 
-    /// This node's number.
     pub fn id(&self) -> NodeId {
         self.inner.me
     }
 
-    /// The cluster's identity.
     pub fn cluster_id(&self) -> &str {
         self.inner.directory.cluster_id()
     }
 
-    /// Whether this node leads and a majority has acknowledged it within the last election timeout: it may commit verdicts.
+    /// True if this node is the leader and a majority acknowledged it within the last election
+    /// timeout, so that it may commit verdicts.
     pub fn is_leader_with_quorum(&self) -> bool {
         let metrics = self.raft().metrics().borrow_watched().clone();
         metrics.state == ServerState::Leader && leadership::has_quorum(&metrics, self.leader_contact(), self.timing())
     }
 
-    /// See [`leadership::is_leaderless`].
+    /// True if this node neither follows a leader nor leads with a quorum.
     pub(super) fn is_leaderless(&self) -> bool {
         let metrics = self.raft().metrics().borrow_watched().clone();
         leadership::is_leaderless(&metrics, self.leader_contact(), self.timing())
     }
 
-    /// Returns when Raft, or a task of it, has stopped by itself: a full disk, a guard that does not answer, a bug. Never returns otherwise.
+    /// Resolves if Raft or one of its tasks fails, for example on a full disk or a guard timeout.
     pub async fn failed(&self) -> RaftFault {
         let mut fault = self.inner.fault.clone();
         loop {
@@ -139,19 +135,20 @@ impl RaftNode {
                 return fault;
             }
             if fault.changed().await.is_err() {
-                // The end of the task that watches for faults is a fault, too.
+                // The fault watcher itself has ended.
                 return self.inner.tasks.failed().await.into();
             }
         }
     }
 
-    /// Stops it and returns when it has stopped. Cancelling the token given to [`RaftNode::start`] and waiting for [`RaftNode::stopped`] is the same.
+    /// Stops Raft and waits for it. Equivalent to cancelling the token given to [`RaftNode::start`]
+    /// and awaiting [`RaftNode::stopped`].
     pub async fn shutdown(&self) {
         self.inner.shutdown.cancel();
         self.stopped().await;
     }
 
-    /// Returns when it has stopped and its file is closed.
+    /// Resolves once Raft has stopped and its file is closed.
     pub async fn stopped(&self) {
         self.inner.stopped.cancelled().await;
     }
@@ -164,12 +161,10 @@ impl RaftNode {
         self.inner.fault.borrow().clone()
     }
 
-    /// This node's name.
     pub fn name(&self) -> &NodeName {
         &self.inner.name
     }
 
-    /// The members of the cluster, as this node knows them.
     pub fn directory(&self) -> &Directory {
         &self.inner.directory
     }
@@ -178,7 +173,7 @@ impl RaftNode {
         self.inner.leaving.load(Ordering::Relaxed)
     }
 
-    /// Notes that this node is leaving, so that its removal by others is no fault.
+    /// Marks this node as leaving, so that its removal is not logged as an error.
     pub(crate) fn set_leaving(&self, leaving: bool) {
         self.inner.leaving.store(leaving, Ordering::Relaxed);
     }
@@ -187,7 +182,7 @@ impl RaftNode {
         self.inner.timing
     }
 
-    /// How long a lease of a VIP lasts.
+    /// The duration of a VIP lease.
     pub(super) fn ttl(&self) -> Duration {
         self.inner.ttl
     }
@@ -196,13 +191,13 @@ impl RaftNode {
         &self.inner.raft
     }
 
-    /// openraft itself, for tests of whole clusters.
+    /// The openraft handle, for cluster tests.
     #[cfg(test)]
     pub(crate) fn openraft(&self) -> &OurRaft {
         self.raft()
     }
 
-    /// Whether `id` was lately reported to be a voter.
+    /// True if `id` was recently reported to be a voter.
     #[cfg(test)]
     pub(crate) fn is_vouched_for(&self, id: NodeId) -> bool {
         use crate::clock::{BootClock, Clock};
@@ -213,23 +208,22 @@ impl RaftNode {
         &self.inner.log
     }
 
-    /// The connections to other members.
     pub fn peers(&self) -> &Peers {
         &self.inner.peers
     }
 
-    /// The nodes that were reported to be voters.
+    /// Nodes that were recently reported to be voters.
     pub(super) fn vouched(&self) -> MutexGuard<'_, Vouched> {
-        self.inner.vouched.lock().expect("no holder of this lock panics")
+        self.inner.vouched.lock().expect("the lock is not poisoned")
     }
 
-    /// Notified whenever a message was refused whose sender others may know to be a voter.
+    /// Notified when a message is rejected whose sender may be a voter unknown to this node.
     pub(super) fn doubts(&self) -> &Notify {
         &self.inner.doubts
     }
 
     pub(super) fn acknowledged(&self) -> MutexGuard<'_, Option<(Vote, LogId)>> {
-        self.inner.acknowledged.lock().expect("no holder of this lock panics")
+        self.inner.acknowledged.lock().expect("the lock is not poisoned")
     }
 
     pub(super) fn leader_contact(&self) -> &LeaderContact {
@@ -240,15 +234,14 @@ impl RaftNode {
         self.inner.live.clone()
     }
 
-    /// The liveness of the members: heard or silent, since when.
     pub(crate) fn liveness(&self) -> Arc<Liveness> {
         self.inner.liveness.borrow().clone()
     }
 
-    /// What the entries of the log have changed since this node's Raft was started, those that it has applied again at its start among them. `None` if
-    /// somebody has taken it.
+    /// Takes the events of all entries applied since startup, including replayed ones. Returns
+    /// `None` after the first call.
     pub fn take_events(&self) -> Option<broadcast::Receiver<Arc<Vec<Event>>>> {
-        self.inner.events.lock().expect("no holder of this lock panics").take()
+        self.inner.events.lock().expect("the lock is not poisoned").take()
     }
 
     pub(crate) fn published(&self) -> watch::Receiver<Published> {

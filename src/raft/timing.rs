@@ -1,4 +1,4 @@
-//! How fast Raft is in each timing profile, and which of openraft's settings are ours.
+//! Raft's timing in each profile, and the openraft settings derived from it.
 
 use crate::model::TimingProfile;
 use openraft::{Config, SnapshotPolicy};
@@ -6,32 +6,33 @@ use std::time::Duration;
 
 /// Entries between two snapshots.
 const SNAPSHOT_EVERY: u64 = 500;
-/// Entries kept behind a snapshot, so that a follower that was away for a moment needs none.
+/// Entries kept behind a snapshot, so that a briefly absent follower does not need it.
 const KEEP_ENTRIES: u64 = 100;
 
-/// Every so many heartbeats one goes to members that do not vote, too: all that it tells them is that there is a leader.
+/// Learners get only every fourth heartbeat, since it only tells them that a leader exists.
 pub const BEATS_TO_LEARNERS: u32 = 4;
 
-/// The rhythm of one profile. A new leader comes `election_max` + random(`election_min`, `election_max`) after the old one died.
+/// The timing of one profile. A new leader is elected `election_max` + random(`election_min`,
+/// `election_max`) after the old one fails.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RaftTiming {
-    /// Time between two heartbeats of a leader to a voter. What is proposed and what is committed do not wait for it. Several fit into the shortest
-    /// silence after which anybody asks for votes (`election_max` + `election_min`).
+    /// Interval between heartbeats to voters. Proposals and commits do not wait for it. Several fit
+    /// into the shortest election timeout (`election_max` + `election_min`).
     pub heartbeat: Duration,
-    /// How long what did not succeed waits before it is tried again, and how much later than expected a heartbeat may be.
+    /// Retry delay, and the tolerated lateness of a heartbeat.
     pub pause: Duration,
-    /// Shortest silence after which a follower asks for votes.
+    /// Lower bound of the randomised election timeout.
     pub election_min: Duration,
-    /// Longest, and how long a leader that was heard is trusted.
+    /// Upper bound of that timeout, and the duration of the leader's lease.
     pub election_max: Duration,
 }
 
 impl RaftTiming {
-    /// The rhythm of `profile`.
     pub const fn of(profile: TimingProfile) -> Self {
         let (heartbeat, pause, min, max) = match profile {
             TimingProfile::Fast => (50, 25, 100, 200),
-            // Not faster: each call must outlast one TCP retransmission, and a leader two heartbeats (decision 63).
+            // No faster: each call must outlast one TCP retransmission (200 ms), and a leader must
+            // survive two lost heartbeats. Shorter times make packet loss cause elections.
             TimingProfile::Lan => (250, 50, 300, 600),
             TimingProfile::Wan => (500, 200, 1000, 2000),
         };
@@ -43,16 +44,16 @@ impl RaftTiming {
         }
     }
 
-    /// Whoever was heard last so long ago is gone: a leader, as a follower that `votes` or does not hears it. A heartbeat may be a little late when all is well.
+    /// Time without contact after which a follower considers the leader lost. Longer for learners,
+    /// which get fewer heartbeats.
     pub fn longest_silence(self, votes: bool) -> Duration {
         let awaited = if votes { Duration::ZERO } else { self.heartbeat * BEATS_TO_LEARNERS };
         awaited + self.election_max + self.pause
     }
 
-    /// openraft's configuration.
     pub fn config(self, cluster_id: &str) -> Config {
         let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-        // A peer that came back is tried again that soon; the default waits 200 ms and more.
+        // Retry a returning peer quickly; the default backoff is 200 ms or more.
         let retry = ms(self.pause).div_ceil(2);
         Config {
             cluster_name: cluster_id.to_owned(),
@@ -60,11 +61,13 @@ impl RaftTiming {
             election_timeout_min: ms(self.election_min),
             election_timeout_max: ms(self.election_max),
             enable_pre_vote: Some(true),
-            // A leader that hears nobody goes silent, so that those who hear it, but are not heard, may elect another.
+            // A leader without a quorum pauses its heartbeats, so that followers on a one-way link
+            // can elect another.
             quorum_loss_probe_interval: Some(2 * ms(self.election_max)),
-            // A leader that was restarted asks for votes like anybody else: what it last knew as committed may be old.
+            // A restarted leader must be elected again, because its commit index may be stale.
             enable_leader_restore: Some(false),
-            // A follower whose disk was restored has lost entries that it had acknowledged: they are sent again.
+            // A follower whose disk was restored has lost acknowledged entries, which must be
+            // resent.
             allow_log_reversion: Some(true),
             backoff: format!("{retry}ms {retry}ms {retry}ms"),
             snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_EVERY),
@@ -87,10 +90,11 @@ mod tests {
         }
     }
 
-    /// openraft waits a heartbeat's time for the answer to a heartbeat, and `election_min` for a vote.
+    /// openraft waits one heartbeat interval for a heartbeat's response, and `election_min` for a
+    /// vote.
     #[test]
-    fn a_lost_segment_costs_no_heartbeat_and_no_vote() {
-        // Linux: TCP_RTO_MIN, and some more for the way.
+    fn timeouts_survive_one_tcp_retransmission() {
+        // Linux's TCP_RTO_MIN, plus transit time.
         let sent_again = Duration::from_millis(200 + 40);
         for profile in [TimingProfile::Lan, TimingProfile::Wan] {
             let timing = RaftTiming::of(profile);
@@ -100,11 +104,12 @@ mod tests {
     }
 
     #[test]
-    fn three_heartbeats_may_be_lost_before_anybody_asks_for_votes() {
+    fn three_heartbeats_fit_before_an_election() {
         for profile in [TimingProfile::Fast, TimingProfile::Lan, TimingProfile::Wan] {
             let timing = RaftTiming::of(profile);
             assert!(timing.heartbeat * 3 < timing.election_max + timing.election_min, "{profile}");
-            // openraft's clock is switched on at the end of that silence, and ticks five times in a heartbeat's time.
+            // openraft's ticker is enabled after that timeout, and ticks five times per heartbeat
+            // interval.
             assert!(timing.longest_silence(true) + timing.heartbeat / 4 < timing.election_max + timing.election_min, "{profile}");
             assert!(timing.longest_silence(false) > timing.heartbeat * BEATS_TO_LEARNERS + timing.election_max, "{profile}");
         }

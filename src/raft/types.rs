@@ -1,4 +1,4 @@
-//! openraft's types as this cluster uses them, and how they translate to ours.
+//! openraft's type configuration, and conversions to the lease protocol's types.
 
 use super::packed_command::PackedCommand;
 use crate::{
@@ -11,23 +11,21 @@ use openraft::alias::{EntryOf, LogIdOf, SnapshotMetaOf, StoredMembershipOf, Vote
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 
-/// The result of applying an entry of the log.
+/// The result of applying a log entry.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AppliedEntry {
-    /// The entry's place in the log: a node that has applied so far shows what it changed.
     pub index: u64,
-    /// The rules' revision after it.
+    /// The configuration revision after it.
     pub revision: u64,
-    /// The rules are others than before it.
+    /// It changed the configuration.
     pub changed: bool,
-    /// The number of the node that the change was about, if any, or why the state stayed as it was.
+    /// The ID of the affected node, if any, or the reason for rejecting the change.
     pub result: Result<Option<NodeId>, CommandRefusal>,
 }
 
-/// A member in the Raft membership.
+/// A node in the Raft membership.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RaftMember {
-    /// Its name; for people.
     pub name: NodeName,
     /// Its Raft address (TCP).
     pub addr: SocketAddr,
@@ -40,7 +38,7 @@ impl RaftMember {
     }
 }
 
-/// openraft's storage suite makes nodes of nothing.
+/// openraft's storage test suite needs default nodes.
 #[cfg(test)]
 impl Default for RaftMember {
     fn default() -> Self {
@@ -49,19 +47,14 @@ impl Default for RaftMember {
 }
 
 openraft::declare_raft_types!(
-    /// The types that openraft is used with.
     pub TypeConfig: D = PackedCommand, R = AppliedEntry, NodeId = u64, Node = RaftMember
 );
 
-/// An entry of the log.
 pub type Entry = EntryOf<TypeConfig>;
-/// An entry's identity.
 pub type LogId = LogIdOf<TypeConfig>;
-/// The vote of this node: for which node, in which term.
 pub type Vote = VoteOf<TypeConfig>;
-/// A membership with the entry that it stands in.
+/// A membership with the ID of its log entry.
 pub type StoredMembership = StoredMembershipOf<TypeConfig>;
-/// The metadata of a snapshot.
 pub type SnapshotMeta = SnapshotMetaOf<TypeConfig>;
 
 /// The level that a build needs to apply the entry.
@@ -72,12 +65,12 @@ pub fn level_of(entry: &Entry) -> Level {
     }
 }
 
-/// The entry's identity, in the lease protocol's terms.
+/// Converts a log ID for the lease protocol.
 pub fn membership_id(id: &LogId) -> MembershipId {
     MembershipId { term: id.leader_id.term, leader: NodeId(id.leader_id.node_id), index: id.index }
 }
 
-/// The voters, in the lease protocol's terms.
+/// Converts a membership for the lease protocol.
 pub fn lease_membership(stored: &StoredMembership) -> LeaseMembership {
     let voters = stored.membership().get_joint_config().iter().map(|set| set.iter().copied().map(NodeId).collect()).collect();
     let addresses = stored

@@ -1,4 +1,4 @@
-//! Publishes this node's Raft view, and notices when its Raft stops by itself.
+//! Publishes the Raft view and watches for fatal errors.
 
 use super::{
     RaftView,
@@ -13,10 +13,11 @@ use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
 
-/// The interval at which the silence of a leader is checked when it is about to be too long.
+/// Minimum poll interval as the leader's contact timeout approaches.
 const SHORTEST_LOOK: Duration = Duration::from_millis(5);
 
-/// Publishes view and state: at each change, and when a quorum may have been lost by silence or come back with the next heartbeat.
+/// Publishes the view and the state on each change, and whenever the quorum may have timed out or
+/// returned.
 pub async fn run(
     node: RaftNode,
     view: watch::Sender<RaftView>,
@@ -30,7 +31,7 @@ pub async fn run(
         publish(&node, &view, &state);
         tick_if_needed(&node);
         tokio::select! {
-            // All cancel-safe: they only say that something is new.
+            // All arms are cancel-safe.
             () = shutdown.cancelled() => return,
             changed = published.changed() => if changed.is_err() { break },
             changed = removed.changed() => if changed.is_err() { break },
@@ -38,12 +39,12 @@ pub async fn run(
             () = sleep(next_look(&node)) => {}
         }
     }
-    // openraft is gone, which `watch_faults` says.
+    // openraft has stopped, which `watch_faults` reports.
     shutdown.cancelled().await;
 }
 
-/// openraft's clock is for elections: a leader's heartbeats have their own (`heartbeat_task`). A node that does not vote does not need it, and a
-/// voter does not need it while it hears a leader.
+/// Runs openraft's ticker only when an election may be needed: on a voter without leader contact.
+/// Heartbeats have their own timer.
 fn tick_if_needed(node: &RaftNode) {
     let metrics = node.raft().metrics().borrow_watched().clone();
     let may_elect = votes(&metrics) || metrics.membership_config.voter_ids().next().is_none();
@@ -57,7 +58,7 @@ fn tick_if_needed(node: &RaftNode) {
     node.raft().runtime_config().tick(needed);
 }
 
-/// A quorum is lost by silence, not before that is long enough. What a leader says of its majority is looked at no later.
+/// Time until the quorum could time out, or a short retry interval if there is none.
 fn next_look(node: &RaftNode) -> Duration {
     let metrics = node.raft().metrics().borrow_watched().clone();
     let heard = match metrics.state {
@@ -85,7 +86,7 @@ fn publish(node: &RaftNode, view: &watch::Sender<RaftView>, state: &watch::Sende
             tracing::info!(from = ?view.leader, to = ?now.leader, term = now.term, quorum = now.quorum, "raft leader or quorum changed");
         }
         if let Some(why) = now.refused.as_ref().filter(|_| view.refused.is_none() && !node.is_leaving()) {
-            tracing::error!(why, "this node is no member of its cluster any more");
+            tracing::error!(why, "this node is no longer a member of its cluster");
         }
         *view = now;
         newer
@@ -102,14 +103,15 @@ fn view_of(node: &RaftNode, state: &ClusterState, applied: u64) -> RaftView {
         learners: membership.learner_ids().map(NodeId).collect(),
         quorum: has_quorum(&metrics, node.leader_contact(), node.timing()),
         applied,
-        // openraft starts with everything applied up to the stored committed index; a node that has just joined has none yet.
+        // openraft starts with all committed entries applied; a node that has just joined has none
+        // yet.
         loaded: state.cluster_id == node.cluster_id(),
         refused: refused(node, state),
         untrusted: node.peers().untrusted(),
     }
 }
 
-/// The removal of this node, as members have reported it, or as it has applied it itself.
+/// Describes this node's removal, as reported by members or found in its own state.
 fn refused(node: &RaftNode, state: &ClusterState) -> Option<String> {
     let (removed, id) = (node.peers().removed(), node.id());
     let told = removed.borrow().clone();
@@ -121,31 +123,32 @@ fn refused(node: &RaftNode, state: &ClusterState) -> Option<String> {
     told.or(seen).map(|refusal| refusal.to_string())
 }
 
-/// Waits for the log's, openraft's or a task's end and says why it came, until `shutdown`.
+/// Waits for a failure of the log, openraft or a task, and publishes it.
 pub async fn watch_faults(node: RaftNode, fault: watch::Sender<Option<RaftFault>>, shutdown: CancellationToken) {
     let mut failure = node.log().failure();
     let found = tokio::select! {
-        // Cancel-safe, all.
+        // All arms are cancel-safe.
         () = shutdown.cancelled() => return,
         Ok(failure) = failure.wait_for(Option::is_some) => failure.clone().map(RaftFault::Store),
         why = core_ends(node.raft()) => Some(RaftFault::Raft(why)),
         ended = node.tasks().failed() => Some(RaftFault::Task(ended)),
     };
-    // openraft may report an error first for which the log has the cause.
+    // openraft may fail first, but the log's error is the cause.
     let found = failure.borrow().clone().map(RaftFault::Store).or(found);
     if let Some(found) = &found {
-        tracing::error!(error = %with_sources(found), "raft stopped by itself");
+        tracing::error!(error = %with_sources(found), "raft failed");
     }
     fault.send_replace(found);
     shutdown.cancelled().await;
 }
 
-/// Why openraft has ended, once it has. These metrics change seldom; the whole ones do with every heartbeat.
+/// Waits for openraft to stop and returns the reason. Watches the server metrics, because the full
+/// ones change with every heartbeat.
 async fn core_ends(raft: &OurRaft) -> String {
     let mut server = raft.server_metrics();
     while server.changed().await.is_ok() {}
     match &raft.metrics().borrow_watched().running_state {
         Err(fatal) => fatal.to_string(),
-        Ok(()) => "its core is gone".to_owned(),
+        Ok(()) => "its core task ended".to_owned(),
     }
 }

@@ -1,4 +1,5 @@
-//! Asks voters and directors which nodes vote, when this node hears no leader and gets Raft messages of a node that does not vote as far as it knows.
+//! Asks other members for the voters when this node has no leader and receives Raft messages from
+//! an apparent non-voter.
 
 use super::{
     message::{Voters, WhoVotes},
@@ -19,26 +20,25 @@ use std::{
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-/// One answer, with the connection that it needs.
+/// Timeout per query, including the connection.
 const ANSWER: Duration = Duration::from_secs(2);
-/// Nodes asked in one round: all that vote, all usual numbers of directors, some others.
+/// Nodes queried per round: all voters, the usual number of directors, and some others.
 const ASKED: usize = 32;
-/// Of these at a time.
 const AT_A_TIME: usize = 8;
-/// Directors that were named in answers and asked besides.
+/// Limit on additional directors queried because responses named them.
 const NAMED: usize = 16;
 
-/// Asks in rounds, until `shutdown`. A round begins when a message was refused since the last one.
+/// Runs a round of queries whenever a message was rejected since the last one.
 pub async fn run(node: RaftNode, shutdown: CancellationToken) {
     loop {
         let round = async {
             node.doubts().notified().await;
             ask_around(&node).await;
-            // A refused sender tries many times a second.
+            // A rejected sender retries many times a second.
             sleep(node.timing().election_max).await;
         };
         tokio::select! {
-            // Cancel-safe: an unfinished round has no use.
+            // Cancel-safe: an unfinished round is simply dropped.
             () = shutdown.cancelled() => return,
             () = round => {}
         }
@@ -55,12 +55,14 @@ async fn ask_around(node: &RaftNode) {
         node.vouched().note(&said_by_most(&said, known.len()), BootClock.now());
     }
     let ids: BTreeSet<NodeId> = known.iter().map(|(id, _)| *id).collect();
-    // The node that names them need not be believed: their certificates say that they are directors.
+    // The node that named them need not be trusted: their certificates prove that they are
+    // directors.
     let unknown = named.into_iter().filter(|(id, _)| *id != node.id() && !ids.contains(id)).take(NAMED);
     ask(node, unknown.collect()).await;
 }
 
-/// A newcomer, or a node that has lost its disk. A node that knows voters believes only these: it may be the only voter, with one liar to ask.
+/// True for a new node, or one that lost its disk. A node that knows voters trusts only those,
+/// since it may be the only voter with a single malicious peer.
 fn has_no_log(node: &RaftNode) -> bool {
     let (published, metrics) = (node.published(), node.raft().metrics());
     let knows_voters = metrics.borrow_watched().membership_config.membership().voter_ids().next().is_some();
@@ -73,7 +75,7 @@ async fn ask(node: &RaftNode, whom: Vec<(NodeId, SocketAddr)>) -> Vec<Voters> {
     answers.filter_map(std::future::ready).collect().await
 }
 
-/// Asks one member. A voter or a director is believed at once.
+/// Queries one member. A voter's or director's response is trusted at once.
 async fn ask_one(node: &RaftNode, id: NodeId, addr: SocketAddr) -> Option<Voters> {
     let answer = node.peers().call_back(id, addr, &WhoVotes, ANSWER).await;
     let Ok((said, certificate)) = answer else { return None };
@@ -84,7 +86,8 @@ async fn ask_one(node: &RaftNode, id: NodeId, addr: SocketAddr) -> Option<Voters
     Some(said)
 }
 
-/// Voters first, then directors, then other members, who may know directors that this node does not.
+/// Voters first, then directors, then other members, which may know directors that this node does
+/// not.
 fn whom(node: &RaftNode) -> Vec<(NodeId, SocketAddr)> {
     let state = node.published().borrow().state.clone();
     let voters = node.view().borrow().voters.clone().into_iter().filter_map(|id| Some((id, node.address_of(id)?)));

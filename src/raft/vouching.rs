@@ -1,4 +1,5 @@
-//! Decides whose Raft messages are accepted, and whose report of the voters counts where this node's own log does not know them. Pure.
+//! Decides whose Raft messages are accepted, and whose report of the voters is trusted when the
+//! local log is behind.
 
 use crate::{
     clock::BootInstant,
@@ -11,33 +12,36 @@ use std::{
     time::Duration,
 };
 
-/// For this time a report of a voter or a director counts. By then the leader that it made acceptable has sent the log, which has the voters itself.
+/// Lifetime of a report. By then the leader has sent the log, which lists the voters.
 const GOOD_FOR: Duration = Duration::from_secs(10);
-/// At most so many voters of one answer are noted. A cluster has five at the most, and twice as many while they change.
+/// Voters recorded per report. A cluster has at most five, or twice that during a change.
 const MOST: usize = 16;
 
-/// The sender of a Raft message, as this node knows it.
+/// This node's knowledge of a Raft message's sender.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct RaftSender {
-    /// It is in one of the voter sets of the newest membership in this node's log.
+    /// It is a voter in the newest membership of this node's log.
     pub votes: bool,
-    /// It leads this node in the very term that the message is of: one that gives its own vote away leads on until that is committed.
+    /// It is this node's leader in the message's term. A leader that demotes itself leads until
+    /// that is committed.
     pub leads_on: bool,
-    /// Its certificate, and its record where there is one, say that it is a director. Directors hold the CA's key.
+    /// Its certificate, and its record if any, have the director role. Directors hold the CA key.
     pub directs: bool,
-    /// A voter or a director (for a newcomer: most of the members) has reported lately that it votes.
+    /// A voter or director (or, for a new node, most members) recently reported it as a voter.
     pub is_vouched_for: bool,
-    /// It leads in a term so far ahead that only `lvs-agent recover` can have made it.
+    /// Its term is so far ahead that only `lvs-agent recover` can have produced it.
     pub has_recovered: bool,
 }
 
 impl RaftSender {
-    /// Whether its message is given to Raft. `leaderless`: this node has heard no leader for an election, and leads no majority itself.
+    /// True if the message may be passed to openraft. `leaderless` means that this node has had no
+    /// leader contact for an election timeout and has no quorum of its own.
     ///
-    /// Raft's safety does not need this check, but openraft accepts any message: one message of a later term makes its sender the leader. So only the
-    /// messages of nodes that may vote or lead are accepted. A node whose log is behind does not know all of them. As long as it hears a leader it
-    /// needs no other. Without one it believes the nodes that could take over the cluster anyway (voters, directors), or, without a log, most members.
-    /// A director that has recovered the cluster takes over from any leader that is left.
+    /// openraft accepts any message, and one with a higher term makes its sender the leader. So
+    /// only nodes that may vote or lead are accepted. A node whose log is behind does not know them
+    /// all, but needs no others while it has a leader. Without one it trusts the nodes that could
+    /// take over the cluster anyway (voters and directors) or, if it has no log, most members. A
+    /// director that has recovered the cluster overrides any remaining leader.
     pub fn is_heard(self, leaderless: bool) -> bool {
         self.votes
             || self.leads_on
@@ -46,8 +50,8 @@ impl RaftSender {
     }
 }
 
-/// Whether the holder of this certificate, with this status, is a director. For nodes that are not known here the CA confirms it, whose key only
-/// directors have.
+/// True if the peer is a director. For nodes unknown here the certificate suffices, because only
+/// directors have the CA key.
 pub fn directs(status: &PeerStatus, certificate: &Certificate) -> bool {
     match status {
         PeerStatus::Member { director, .. } => *director,
@@ -57,20 +61,19 @@ pub fn directs(status: &PeerStatus, certificate: &Certificate) -> bool {
     }
 }
 
-/// The nodes that are voters in most of `answers`, counted over all `asked` members. Members that are no directors are believed when most of them
-/// agree, by a node without a log: a node that has lost its disk, and is the only director, has no other to ask.
+/// The voters named by more than half of the `asked` members. Only a node without a log uses this:
+/// a sole director that lost its disk has no other director to ask.
 pub fn said_by_most(answers: &[BTreeSet<NodeId>], asked: usize) -> BTreeSet<NodeId> {
     let named: BTreeSet<NodeId> = answers.iter().flatten().copied().collect();
     let is_said_by_most = |id: &NodeId| answers.iter().filter(|voters| voters.contains(id)).count() * 2 > asked;
     named.into_iter().filter(is_said_by_most).collect()
 }
 
-/// The nodes that were reported to be voters, and when last.
+/// Nodes reported to be voters, with the time of the last report.
 #[derive(Debug, Default)]
 pub struct Vouched(BTreeMap<NodeId, BootInstant>);
 
 impl Vouched {
-    /// Notes these nodes as voters.
     pub fn note(&mut self, voters: &BTreeSet<NodeId>, now: BootInstant) {
         self.0.retain(|_, at| now.saturating_since(*at) < GOOD_FOR);
         for id in voters.iter().take(MOST) {
@@ -78,7 +81,7 @@ impl Vouched {
         }
     }
 
-    /// Whether `id` was lately reported to be a voter.
+    /// True if `id` was recently reported to be a voter.
     pub fn has(&self, id: NodeId, now: BootInstant) -> bool {
         self.0.get(&id).is_some_and(|at| now.saturating_since(*at) < GOOD_FOR)
     }
@@ -89,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn voters_and_who_leads_on_are_heard_always_others_without_a_leader_and_not_by_their_own_word() {
+    fn directors_and_reported_voters_need_leaderless() {
         let nobody = RaftSender::default();
         let cases = [
             (nobody, false, false),
@@ -99,28 +102,28 @@ mod tests {
             (RaftSender { is_vouched_for: true, ..nobody }, false, true),
         ];
         for (sender, with_leader, without) in cases {
-            assert_eq!(sender.is_heard(false), with_leader, "{sender:?} where a leader is heard");
-            assert_eq!(sender.is_heard(true), without, "{sender:?} where none is");
+            assert_eq!(sender.is_heard(false), with_leader, "{sender:?} with a leader");
+            assert_eq!(sender.is_heard(true), without, "{sender:?} without a leader");
         }
     }
 
     #[test]
-    fn of_members_that_are_no_directors_more_than_half_of_those_asked_must_say_it() {
+    fn majority_of_queried_members_must_agree() {
         let ids = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<BTreeSet<_>>();
         assert_eq!(said_by_most(&[ids(&[2, 3, 4]), ids(&[2, 3]), ids(&[9])], 3), ids(&[2, 3]));
-        assert_eq!(said_by_most(&[ids(&[9])], 2), ids(&[]), "who is silent has not agreed");
-        assert_eq!(said_by_most(&[ids(&[9]), ids(&[1, 9])], 4), ids(&[]), "half is not most");
+        assert_eq!(said_by_most(&[ids(&[9])], 2), ids(&[]), "no response is not agreement");
+        assert_eq!(said_by_most(&[ids(&[9]), ids(&[1, 9])], 4), ids(&[]), "half is not a majority");
         assert_eq!(said_by_most(&[], 0), ids(&[]));
     }
 
     #[test]
-    fn a_word_counts_for_a_while_and_takes_bounded_room() {
+    fn reports_expire_and_are_bounded() {
         let at = |seconds| BootInstant::from_boot(Duration::from_secs(seconds));
         let ids = |ids: std::ops::Range<u64>| ids.map(NodeId).collect::<BTreeSet<_>>();
         let mut vouched = Vouched::default();
         vouched.note(&ids(1..4), at(100));
         assert!(vouched.has(NodeId(3), at(109)) && !vouched.has(NodeId(3), at(110)) && !vouched.has(NodeId(4), at(100)));
         vouched.note(&ids(1000..9000), at(120));
-        assert_eq!(vouched.0.len(), MOST, "older ones are gone, of many a few are taken");
+        assert_eq!(vouched.0.len(), MOST, "old reports expire and long ones are truncated");
     }
 }

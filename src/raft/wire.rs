@@ -21,9 +21,9 @@ use serde::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// An openraft type that has an encoding of ours.
+/// An openraft type with an encoding defined here.
 pub trait Wire: Sized {
-    /// What is encoded in its place.
+    /// The type that is encoded in its place.
     type Form: Serialize + DeserializeOwned;
 
     /// Converts for encoding.
@@ -63,7 +63,6 @@ impl<T: Wire> Wire for Option<T> {
     }
 }
 
-/// See [`Vote`].
 #[derive(Serialize, Deserialize)]
 pub struct WireVote {
     term: u64,
@@ -83,7 +82,6 @@ impl Wire for Vote {
     }
 }
 
-/// See [`LogId`].
 #[derive(Serialize, Deserialize)]
 pub struct WireLogId {
     term: u64,
@@ -156,7 +154,6 @@ impl Wire for Entry {
     }
 }
 
-/// See [`SnapshotMeta`].
 #[derive(Serialize, Deserialize)]
 pub struct WireSnapshotMeta {
     last_log_id: Option<WireLogId>,

@@ -268,7 +268,7 @@ async fn view_follows_membership() {
     }
     // The removed node keeps gossiping without effect, and loses all peers.
     three.say(|word| word.revision = 99);
-    three.sees("nobody", live("c")).await;
+    three.sees("no peers", live("c")).await;
     assert!(one.view.borrow().nodes.len() == 2 && two.view.borrow().nodes.len() == 2);
 }
 

@@ -13,11 +13,11 @@ use std::{
     time::Duration,
 };
 
-/// How far relayed numbers may exceed a node's own claim: a fixed lead plus a rate. A node
+/// Maximum lead of relayed numbers over a node's own claim: a constant plus a rate. A node
 /// increments its heartbeat for every message it receives.
 pub(super) const STEP: u64 = 1 << 16;
 const STEP_PER_S: u64 = 1 << 14;
-/// How long a node's own claim is the reference for relayed ones: half the tombstone retention.
+/// Lifetime of a node's own claim as the reference for others: half the tombstone retention.
 const FRESH: Duration = Duration::from_secs(30);
 /// chitchat's memory overhead per key.
 pub const KEY_BYTES: usize = 128;

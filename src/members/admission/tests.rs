@@ -1,4 +1,4 @@
-//! Requests to join, each decided from a state at hand.
+//! Tests of admission decisions.
 
 use super::*;
 use crate::{
@@ -16,7 +16,7 @@ use crate::{
 };
 
 const NOW: u64 = 1_800_000_000;
-/// The fixture's.
+/// The fixture's CA.
 const CA: Fingerprint = Fingerprint([1; 32]);
 
 struct Case {
@@ -80,7 +80,7 @@ impl Case {
         self.decide_as(&self.signed(request), None)
     }
 
-    /// Lets it in.
+    /// Admits the node.
     fn commit(&mut self, request: &JoinRequest) -> NodeId {
         match self.decide(request).unwrap() {
             Admission::Commit(change) => self.state.apply(&change).unwrap().unwrap(),
@@ -97,7 +97,7 @@ fn joining(admission: Result<Admission, JoinRefusal>) -> Joining {
 }
 
 #[test]
-fn a_token_lets_a_new_node_in_and_is_named_in_the_entry_that_uses_it_up() {
+fn token_admits_and_is_recorded_in_the_entry() {
     let case = Case::new();
     let joined = joining(case.decide(&case.request()));
     assert_eq!(joined.token, Some(TokenUse { id: case.token.id(), at_unix_s: NOW }));
@@ -105,11 +105,11 @@ fn a_token_lets_a_new_node_in_and_is_named_in_the_entry_that_uses_it_up() {
 }
 
 #[test]
-fn a_captured_request_lets_nobody_else_in() {
+fn captured_request_admits_no_other_node() {
     let case = Case::new();
     let signed = case.signed(&case.request());
     let thief = NodeKey::generate();
-    // The token's signature under the thief's own key, or name: not what it signed.
+    // The token's signature does not cover the thief's key or name.
     for stolen in [
         JoinRequest { key: thief.public(), ..case.request() },
         JoinRequest { key: thief.public(), name: name("r8"), ..case.request() },
@@ -129,7 +129,7 @@ fn a_captured_request_lets_nobody_else_in() {
 }
 
 #[test]
-fn every_flipped_bit_of_a_request_is_noticed() {
+fn any_bit_flip_is_rejected() {
     let case = Case::new();
     let signed = case.signed(&case.request());
     for bit in 0..signed.request.len() * 8 {
@@ -143,7 +143,7 @@ fn every_flipped_bit_of_a_request_is_noticed() {
 }
 
 #[test]
-fn what_was_signed_for_another_cluster_is_worth_nothing() {
+fn request_for_another_cluster_is_rejected() {
     let case = Case::new();
     for authority in [None, Some(Fingerprint([9; 32]))] {
         let request = JoinRequest { authority, ..case.request() };
@@ -154,11 +154,11 @@ fn what_was_signed_for_another_cluster_is_worth_nothing() {
 }
 
 #[test]
-fn asked_again_a_member_needs_no_second_use_of_its_token() {
+fn rejoining_member_needs_no_token() {
     let mut case = Case::new();
     let first = case.commit(&case.request());
     assert_eq!(case.state.security.tokens[&case.token.id()].uses_left, 1);
-    // With an empty disk, or the answer lost: a number that has never voted.
+    // After an empty disk or a lost response, it gets a fresh ID that has never voted.
     let again = joining(case.decide(&case.request()));
     assert_eq!((again.token, again.keeps_id), (None, false));
     let returning = JoinRequest { known: Some(("test".to_owned(), first)), ..case.request() };
@@ -167,23 +167,23 @@ fn asked_again_a_member_needs_no_second_use_of_its_token() {
     let change = joining(case.decide(&moved));
     assert_eq!((change.addr, change.zone.clone(), change.keeps_id), (moved.addr, moved.zone.clone(), true));
     case.living.push(name("r9"));
-    assert!(matches!(case.decide(&moved), Err(JoinRefusal::NameTaken { .. })), "it answers at its old address: this is a copy");
+    assert!(matches!(case.decide(&moved), Err(JoinRefusal::NameTaken { .. })), "it is reachable at its old address, so this is a copy");
     case.state.apply(&Command::NodeLeft(name("r9"))).unwrap();
     assert_eq!(case.decide(&returning), Err(JoinRefusal::Forgotten { id: first }));
 }
 
 #[test]
-fn a_request_that_somebody_kept_moves_no_member_that_is_heard() {
+fn replayed_request_cannot_displace_live_member() {
     let mut case = Case::new();
     case.commit(&case.request());
     case.awaited.push(name("r9"));
-    assert!(case.decide(&case.request()).is_ok(), "its answer was lost, and it asks again");
+    assert!(case.decide(&case.request()).is_ok(), "a retry after a lost response is accepted");
     case.living.push(name("r9"));
-    assert!(matches!(case.decide(&case.request()), Err(JoinRefusal::NameTaken { .. })), "it would have another number");
+    assert!(matches!(case.decide(&case.request()), Err(JoinRefusal::NameTaken { .. })), "it would get a new ID");
 }
 
 #[test]
-fn a_member_keeps_its_roles_whatever_its_file_says() {
+fn member_keeps_its_granted_roles() {
     let mut case = Case::new();
     let id = case.commit(&case.request());
     let both = Roles::new([Role::RealServer, Role::Witness]).unwrap();
@@ -194,39 +194,38 @@ fn a_member_keeps_its_roles_whatever_its_file_says() {
     let refused = case.decide(&more).unwrap_err();
     assert_eq!(
         refused.to_string(),
-        "r9 is real-server,witness in this cluster, not director,real-server,witness: run `lvs-agent node rename-roles r9 --roles \
-         director,real-server,witness` on a director"
+        "r9 has the roles real-server,witness in this cluster, not director,real-server,witness: run `lvs-agent node set-roles r9 --roles director,real-server,witness` on a director"
     );
 }
 
 #[test]
-fn a_dead_nodes_name_is_free_for_a_token_and_a_living_ones_is_not() {
+fn only_a_dead_members_name_can_be_taken() {
     let mut case = Case::new();
     let request = JoinRequest { name: name("r1"), ..case.request() };
     assert!(!joining(case.decide(&request)).keeps_id);
     case.living.push(name("r1"));
     let addr = case.state.nodes[&name("r1")].addr;
     assert_eq!(case.decide(&request), Err(JoinRefusal::NameTaken { name: name("r1"), addr }));
-    // That it says it is at the same address is nothing that anybody has looked at.
+    // Claiming the same address proves nothing.
     let same_place = JoinRequest { addr, ..request };
     let refused = case.decide(&same_place).unwrap_err();
     assert_eq!(refused, JoinRefusal::NameTaken { name: name("r1"), addr });
     let words = refused.to_string();
-    for next in ["is still heard", "stop that one and wait", "`lvs-agent node remove r1`"] {
+    for next in ["is still reachable", "stop that one and wait", "`lvs-agent node remove r1`"] {
         assert!(words.contains(next), "{words}");
     }
     case.living.clear();
-    assert!(case.decide(&same_place).is_ok(), "the machine was set up anew");
+    assert!(case.decide(&same_place).is_ok(), "the machine was reinstalled");
 }
 
 #[test]
-fn a_real_servers_token_does_not_take_a_directors_place() {
+fn real_server_token_cannot_replace_director() {
     let mut case = Case::new();
     let addr = case.state.nodes[&name("d1")].addr;
     let request = JoinRequest { name: name("d1"), addr, ..case.request() };
     let replaces = CommandRefusal::Replaces { name: name("d1"), has: "director".to_owned() };
     assert_eq!(case.decide(&request), Err(JoinRefusal::Refused(replaces)));
-    // Nor does a director's one when nobody else would direct.
+    // Even a director's token cannot replace the only director with a real server.
     let all = Token { roles: Roles::new(Role::ALL).unwrap(), ..case.state.security.tokens[&case.token.id()].clone() };
     case.state.security.tokens.insert(case.token.id(), all);
     assert!(!joining(case.decide(&request)).keeps_id);
@@ -235,14 +234,14 @@ fn a_real_servers_token_does_not_take_a_directors_place() {
 }
 
 #[test]
-fn another_members_address_is_refused_whatever_the_port() {
+fn members_address_is_rejected_on_any_port() {
     let case = Case::new();
     let request = JoinRequest { addr: "192.0.2.21:9".parse().unwrap(), ..case.request() };
     assert!(matches!(case.decide(&request), Err(JoinRefusal::Refused(CommandRefusal::AddressTaken { .. }))));
 }
 
 #[test]
-fn a_copied_key_is_refused_under_another_name() {
+fn copied_key_is_rejected_under_another_name() {
     let mut case = Case::new();
     case.commit(&case.request());
     let copy = JoinRequest { name: name("r8"), addr: "192.0.2.98:7420".parse().unwrap(), ..case.request() };
@@ -250,7 +249,7 @@ fn a_copied_key_is_refused_under_another_name() {
 }
 
 #[test]
-fn addresses_where_nobody_can_be_reached_and_other_rhythms_are_refused() {
+fn bad_address_or_timing_is_rejected() {
     let case = Case::new();
     for addr in ["0.0.0.0:7420", "[::]:7420", "224.0.0.1:7420", "255.255.255.255:7420", "192.0.2.99:0"] {
         let addr = addr.parse().unwrap();
@@ -261,7 +260,7 @@ fn addresses_where_nobody_can_be_reached_and_other_rhythms_are_refused() {
 }
 
 #[test]
-fn where_certificates_come_from_elsewhere_the_certificate_lets_in_and_nothing_else() {
+fn external_ca_admits_by_certificate_only() {
     let mut case = Case::new();
     case.state.security.authorities = crate::rules::security::Authorities::default();
     let request = JoinRequest { authority: None, ..case.request() };
@@ -282,18 +281,18 @@ fn where_certificates_come_from_elsewhere_the_certificate_lets_in_and_nothing_el
     let right = certificate("r9", &Role::ALL);
     let joined = joining(case.decide_as(&signed, Some(&right)));
     assert_eq!((&joined.token, &joined.roles), (&None, &request.roles));
-    // Asked again with other roles, what the certificate covers counts, not what it had.
+    // On a rejoin the certificate's roles apply, not the earlier ones.
     case.state.apply(&Command::NodeJoined(joined)).unwrap();
     let more = JoinRequest { roles: Roles::new([Role::RealServer, Role::Witness]).unwrap(), ..request.clone() };
     assert_eq!(joining(case.decide_as(&case.signed(&more), Some(&right))).roles, more.roles);
-    // Removed, it is out whatever its certificate says, with another key as well.
+    // A removed name is barred, whatever the certificate and key.
     case.state.apply(&Command::NodeRemoved(name("r9"))).unwrap();
     let barred = Err(JoinRefusal::Refused(CommandRefusal::Barred(name("r9"))));
     assert_eq!(case.decide_as(&signed, Some(&right)), barred);
     case.key = NodeKey::generate();
     let anew = case.signed(&JoinRequest { key: case.key.public(), ..request });
     assert_eq!(case.decide_as(&anew, Some(&right)), barred);
-    assert_eq!(case.decide_as(&anew, None), Err(JoinRefusal::NoCertificate), "who shows none is told nothing");
+    assert_eq!(case.decide_as(&anew, None), Err(JoinRefusal::NoCertificate), "the bar is not revealed without a certificate");
     case.state.apply(&Command::Security(SecurityChange::NodeAllowed(name("r9")))).unwrap();
     assert!(case.decide_as(&anew, Some(&right)).is_ok());
 }

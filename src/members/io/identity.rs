@@ -1,4 +1,4 @@
-//! The node's identity: a small file that names its cluster, its number and its name.
+//! `identity.json`, which records this node's cluster, ID and name.
 
 use crate::{
     base::io::durable::{self, FileFault},
@@ -11,74 +11,62 @@ use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 
 const FILE: &str = files::IDENTITY;
-/// A name, a cluster id, a number; and those of a thousand members met.
+/// Enough for a thousand bootstrap peers.
 const MAX_BYTES: u64 = 256 << 10;
 
-/// A node's identity. The file is written last when the node becomes a member: where it is, everything else is.
+/// A node's identity. The file is written last when joining, so its presence implies the other
+/// files.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct NodeIdentity {
-    /// The cluster.
     pub cluster_id: String,
-    /// The node's number in it.
     pub node_id: NodeId,
-    /// Its name in it.
     pub name: NodeName,
-    /// The cluster's rhythm, which never changes.
+    /// The cluster's timing profile, which never changes.
     pub timing: TimingProfile,
-    /// The bootstrap peers: the members when this node joined. It trusts their numbers and names until it has the replicated state.
+    /// The members at the time this node joined, trusted until the replicated state arrives.
     #[serde(default, rename = "met")]
     pub bootstrap_peers: Vec<BootstrapPeer>,
 }
 
-/// Why the identity cannot be read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
-    /// The file.
     #[error(transparent)]
     File(#[from] FileFault),
-    /// The content is damaged.
     #[error(
-        "{} does not say who this node is; {}",
+        "{} is damaged; {}",
         path.display(),
         RejoinHint(path)
     )]
     Damaged {
-        /// The file.
         path: PathBuf,
-        /// Why.
         #[source]
         source: serde_json::Error,
     },
-    /// The keys cannot be removed.
+    /// The keys could not be removed.
     #[error(transparent)]
     Keys(#[from] FileError),
 }
 
 impl NodeIdentity {
-    /// The identity in `data_dir`, if there is one.
-    ///
-    /// # Errors
-    /// A file that is there and cannot be read or understood.
+    /// Loads the identity from `data_dir`, if the file exists.
     pub fn load(data_dir: &Path) -> Result<Option<Self>, IdentityError> {
         let path = data_dir.join(FILE);
         let Some(bytes) = durable::read(&path, MAX_BYTES)? else { return Ok(None) };
         serde_json::from_slice(&bytes).map(Some).map_err(|source| IdentityError::Damaged { path: path.clone(), source })
     }
 
-    /// Writes it durably, all or nothing.
-    ///
-    /// # Errors
-    /// What the file system says.
+    /// Writes the identity atomically and durably.
     pub fn save(&self, data_dir: &Path) -> Result<(), IdentityError> {
-        let mut text = serde_json::to_vec_pretty(self).expect("an identity is plain data");
+        let mut text = serde_json::to_vec_pretty(self).expect("an identity is serialisable");
         text.push(b'\n');
         Ok(durable::write(&data_dir.join(FILE), &text)?)
     }
 
-    /// Removes everything that makes the node a member, its keys too: the identity first, so that a half-done removal is no member.
+    /// Removes the node's identity, log and keys. The identity goes first, so an interrupted
+    /// removal leaves a non-member.
     ///
     /// # Errors
-    /// What the file system says; the node is then out of its cluster, and the rest may be removed by hand.
+    /// An I/O error. The remaining files may be removed by hand.
     pub fn forget(data_dir: &Path) -> Result<(), IdentityError> {
         for file in [FILE, files::RAFT_LOG].into_iter().chain(MIGRATION_FILES) {
             durable::remove(&data_dir.join(file))?;
@@ -94,7 +82,7 @@ mod tests {
     use std::fs;
 
     #[test]
-    fn what_is_saved_is_loaded_and_rubbish_is_named() {
+    fn identity_round_trips_and_damage_is_reported() {
         let dir = crate::raft::Scratch::new();
         assert_eq!(NodeIdentity::load(dir.path()).unwrap(), None);
         let identity = NodeIdentity {
@@ -121,6 +109,6 @@ mod tests {
         fs::write(dir.path().join(FILE), b"{\"cluster_id\": \"01").unwrap();
         let error = NodeIdentity::load(dir.path()).unwrap_err();
         assert!(matches!(error, IdentityError::Damaged { .. }));
-        assert!(error.to_string().contains("identity.json does not say who this node is"), "{error}");
+        assert!(error.to_string().contains("identity.json is damaged"), "{error}");
     }
 }

@@ -1,3 +1,3 @@
-//! The part of `members` that touches files.
+//! File I/O for membership.
 
 pub mod identity;

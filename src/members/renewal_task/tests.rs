@@ -1,4 +1,4 @@
-//! The renewal of certificates with a real Raft and a real disk: what fails keeps nothing else from being done.
+//! Tests of renewal with a real Raft and disk, including partial failures.
 
 use super::*;
 use crate::{
@@ -11,7 +11,7 @@ use crate::{
 use std::{collections::BTreeSet, net::SocketAddr};
 use tokio::time::timeout;
 
-/// Far longer than anything takes; only a test that fails waits so long.
+/// Generous; only a failing test waits this long.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 struct NoGuard;
@@ -23,7 +23,7 @@ impl MembershipObserver for NoGuard {
     }
 }
 
-/// A cluster of one director, with its renewal.
+/// A single-director cluster with its renewal task.
 struct Director {
     dir: Scratch,
     config: Arc<AgentConfig>,
@@ -34,7 +34,7 @@ struct Director {
 }
 
 impl Director {
-    /// `before`: what happens to its disk before the renewal runs.
+    /// `before` modifies the data directory before the task starts.
     async fn start(before: impl FnOnce(&std::path::Path)) -> Self {
         let dir = Scratch::new();
         let free = std::net::TcpListener::bind((std::net::Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap();
@@ -93,7 +93,7 @@ fn ca_key(dir: &std::path::Path) -> std::path::PathBuf {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_director_whose_ca_key_is_damaged_follows_the_rotation_that_mends_it() {
+async fn rotation_repairs_a_damaged_ca_key() {
     let mut director = Director::start(|dir| std::fs::write(ca_key(dir), "rubbish").unwrap()).await;
     let said = director.says(|holds| holds.issuer.is_some()).await;
     let old = said.issuer.unwrap();
@@ -119,7 +119,7 @@ async fn a_director_whose_ca_key_is_damaged_follows_the_rotation_that_mends_it()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_ca_that_was_taken_on_stays_trusted_until_the_state_knows_it() {
+async fn adopted_ca_stays_trusted_until_in_state() {
     let new = Authority::make("c", BootClock.unix_now());
     let mut director = Director::start(|dir| {
         let (key, mut trusted) = (files::node_key(dir).unwrap(), files::trusted(dir).unwrap());
@@ -138,7 +138,7 @@ async fn a_ca_that_was_taken_on_stays_trusted_until_the_state_knows_it() {
     assert_eq!(
         (said.issuer, said.authorities.len()),
         (Some(fingerprint), 2),
-        "its own ca's key does not tempt it to sign for itself"
+        "it must not sign for itself with the old CA key"
     );
     assert_eq!(files::trusted(&director.config.data_dir).unwrap().len(), 2);
     director.commit(SecurityChange::AuthorityAdded { fingerprint, der: new.certificate().to_vec() }).await;
@@ -154,7 +154,7 @@ async fn a_ca_that_was_taken_on_stays_trusted_until_the_state_knows_it() {
 }
 
 #[test]
-fn files_of_tls_that_are_another_nodes_or_another_cas_are_named_with_what_they_say() {
+fn mismatched_tls_files_are_reported() {
     let dir = Scratch::new();
     let file = |name: &str, label: &str, der: &[u8]| {
         let text = files::pem::encode(label, &[der]);
@@ -184,6 +184,6 @@ fn files_of_tls_that_are_another_nodes_or_another_cas_are_named_with_what_they_s
     assert!(error.contains("n.crt") && error.contains("CN d2") && error.contains("this node is d1"), "{error}");
     put(&theirs, "d1");
     let error = read(&[]).unwrap_err();
-    assert!(error.contains("n.crt is not of the ca in") && error.contains("ca.crt"), "{error}");
-    assert!(load(&config).is_err(), "nor does the node start with it");
+    assert!(error.contains("n.crt was not issued by the CA in") && error.contains("ca.crt"), "{error}");
+    assert!(load(&config).is_err(), "startup fails too");
 }

@@ -1,4 +1,4 @@
-//! Sizes of messages, and what hostile bytes do to their decoders.
+//! Tests of message size limits and of decoding malformed input.
 
 use super::*;
 use crate::peers::{
@@ -53,11 +53,11 @@ fn accepted(nodes: u64) -> JoinAccepted {
 }
 
 #[test]
-fn the_longest_request_and_the_answer_of_a_large_cluster_fit() {
+fn largest_request_and_response_fit() {
     let request = codec::encode(&QuestionFrame::of(&signed()).unwrap(), MAX_STRANGERS_QUESTION_BYTES).unwrap();
     let question = codec::decode::<QuestionFrame>(&request, MAX_STRANGERS_QUESTION_BYTES).unwrap();
     assert!(question.read::<SignedJoin>().is_ok_and(|read| read.verify().is_ok()));
-    let AnswerFrame::Answer(bytes) = AnswerFrame::to::<SignedJoin>(&Ok(accepted(1000))) else { panic!("the answer is too long") };
+    let AnswerFrame::Answer(bytes) = AnswerFrame::to::<SignedJoin>(&Ok(accepted(1000))) else { panic!("the response is too long") };
     let read: Result<JoinAccepted, JoinRefusal> = codec::decode(&bytes, Topic::Join.answer_limit()).unwrap();
     assert_eq!(read.unwrap(), accepted(1000));
     let refusal = Welcome::No(HelloRefusal::NotYou { says: NodeId(u64::MAX), certificate: "x".repeat(100) });
@@ -65,14 +65,14 @@ fn the_longest_request_and_the_answer_of_a_large_cluster_fit() {
 }
 
 #[test]
-fn a_request_that_is_too_long_is_not_signed_and_not_read() {
+fn oversized_request_is_rejected() {
     let long = SignedJoin { request: vec![0; 3 << 10], ..signed() };
     assert!(matches!(long.clone().verify(), Err(JoinRefusal::Unreadable(_))));
 }
 
 proptest! {
     #[test]
-    fn no_bytes_are_a_panic(bytes in prop::collection::vec(any::<u8>(), 0..600)) {
+    fn random_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..600)) {
         let _ = codec::decode::<Hello>(&bytes, MAX_HELLO_BYTES);
         let _ = codec::decode::<Welcome>(&bytes, MAX_HELLO_BYTES);
         let _ = codec::decode::<QuestionFrame>(&bytes, MAX_STRANGERS_QUESTION_BYTES);
@@ -83,7 +83,7 @@ proptest! {
     }
 
     #[test]
-    fn a_changed_request_is_refused_or_read_but_never_a_panic(at in 0..400_usize, to: u8, cut in 0..400_usize) {
+    fn corrupted_request_never_panics(at in 0..400_usize, to: u8, cut in 0..400_usize) {
         let mut bytes = codec::encode(&signed(), MAX_STRANGERS_QUESTION_BYTES).unwrap();
         let length = bytes.len();
         bytes[at % length] = to;

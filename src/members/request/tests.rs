@@ -1,4 +1,4 @@
-//! What a person reads who could not join.
+//! Tests of the join error messages.
 
 use super::*;
 use crate::{
@@ -7,7 +7,7 @@ use crate::{
 };
 
 #[test]
-fn every_refusal_says_what_to_do_next() {
+fn every_refusal_names_a_next_step() {
     let (addr, id) = ("192.0.2.7:7400".parse().unwrap(), NodeId(3));
     let token = TokenId([1; 8]);
     let text = || "words".to_owned();

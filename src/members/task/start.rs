@@ -1,4 +1,4 @@
-//! The start of a member: it listens, starts its Raft, and answers other nodes.
+//! Starts a member: binds its port, starts Raft and serves other nodes.
 
 use super::{ClusterMember, Inner};
 use crate::{
@@ -11,45 +11,33 @@ use std::{collections::BTreeSet, io, net::SocketAddr, path::PathBuf, sync::Arc};
 use tokio::{net::TcpListener, sync::watch};
 use tokio_util::sync::CancellationToken;
 
-/// The settings of a member's start.
 #[derive(Clone)]
 pub struct MemberSettings {
-    /// Where its files are.
     pub data_dir: PathBuf,
-    /// The node's identity in its cluster.
     pub identity: NodeIdentity,
-    /// Where it listens (TCP; gossip has the same port for UDP).
+    /// The TCP listen address. Gossip uses the same port for UDP.
     pub addr: SocketAddr,
-    /// The certificate that it presents and the CAs that it trusts. The certificate renewal replaces them in place.
+    /// Updated in place by certificate renewal.
     pub credentials: Credentials,
 }
 
-/// Why a member does not start.
 #[derive(Debug, thiserror::Error)]
 pub enum MemberStartError {
-    /// The address cannot be used.
-    #[error("cannot listen on {addr} (TCP): is it this machine's, and is no other agent running?")]
+    #[error("cannot listen on {addr} (TCP): check that this machine has the address and that no other agent is running")]
     Listen {
-        /// Which.
         addr: SocketAddr,
-        /// Why.
         #[source]
         source: io::Error,
     },
-    /// Its Raft.
     #[error(transparent)]
     Raft(#[from] RaftStartError),
 }
 
 impl ClusterMember {
-    /// Listens, starts this node's Raft and answers other nodes. When it returns, everything that was known as committed at the last stop is in
-    /// [`RaftNode::state`].
-    ///
-    /// `live` are the nodes whose gossip is heard. Cancelling `shutdown` stops it: leadership is handed over, the log closed; then
-    /// [`RaftNode::stopped`] returns.
+    /// Starts the member. See [`RaftNode::start`] for `live`, `shutdown` and the state on return.
     ///
     /// # Errors
-    /// The log cannot be used, or the address is taken.
+    /// The log is unusable, or the address is in use.
     pub async fn start(
         settings: MemberSettings,
         membership_observer: Arc<dyn MembershipObserver>,
@@ -57,7 +45,7 @@ impl ClusterMember {
         shutdown: CancellationToken,
     ) -> Result<Self, MemberStartError> {
         let MemberSettings { data_dir, identity, addr, credentials } = settings;
-        // The listener comes before the log, so that a start that fails again and again does not read the log each time.
+        // Bind first, so that a repeatedly failing start does not read the log each time.
         let listener = TcpListener::bind(addr).await.map_err(|source| MemberStartError::Listen { addr, source })?;
         let NodeIdentity { cluster_id, node_id, name, timing, bootstrap_peers } = identity.clone();
         let raft = RaftSettings {

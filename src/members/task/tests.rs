@@ -1,4 +1,4 @@
-//! Whole clusters in one process, over loopback sockets and real files.
+//! Tests of whole clusters in one process, over loopback sockets and real files.
 
 mod admission;
 mod changes;
@@ -39,21 +39,21 @@ use tokio::{net::TcpListener, sync::watch};
 use tokio_util::sync::CancellationToken;
 use zeroize::Zeroizing;
 
-/// Far longer than anything takes; only a test that fails waits so long.
+/// Generous; only a failing test waits this long.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 fn roles() -> Roles {
     Roles::new([Role::Director]).unwrap()
 }
 
-/// An address of this test alone: all of 127/8 is loopback.
+/// A unique loopback address.
 fn address() -> SocketAddr {
     static NEXT: AtomicU8 = AtomicU8::new(1);
     let [.., high, low] = std::process::id().to_be_bytes();
     SocketAddr::from(([127, high, low, NEXT.fetch_add(1, Ordering::Relaxed)], 7946))
 }
 
-/// Notes when it was told what.
+/// Records each reported membership with its time.
 #[derive(Default)]
 struct Notes(std::sync::Mutex<Vec<(tokio::time::Instant, LeaseMembership)>>);
 
@@ -71,9 +71,9 @@ struct Member {
     dir: Scratch,
     notes: Arc<Notes>,
     node: Option<ClusterMember>,
-    /// What it speaks with while it runs.
+    /// Its credentials while it runs.
     speaks: Option<Credentials>,
-    /// What it presents and trusts where certificates come from somebody else's CA.
+    /// Its credentials from an external CA.
     external: Option<Credentials>,
 }
 
@@ -110,7 +110,7 @@ impl Member {
         }
     }
 
-    /// As the agent reads them.
+    /// Loads the credentials as the agent does.
     fn credentials(&self) -> Credentials {
         if let Some(external) = &self.external {
             return external.clone();
@@ -145,7 +145,7 @@ impl Member {
         self.node.take().expect("it runs").raft().shutdown().await;
     }
 
-    /// As a process that is killed: nobody is told, nothing handed over.
+    /// Stops like a killed process, without a handover.
     async fn crash(&mut self) {
         self.node.take().expect("it runs").raft().crash().await;
     }
@@ -153,13 +153,13 @@ impl Member {
 
 struct Cluster {
     members: Vec<Member>,
-    /// What its founding gave: for all roles and many nodes.
+    /// The founder's token, valid for all roles.
     token: JoinToken,
     live: watch::Sender<BTreeSet<NodeName>>,
 }
 
 impl Cluster {
-    /// A founder called `n1`, and `count - 1` that joined.
+    /// A founder named `n1` and `count - 1` joined nodes.
     async fn of(count: usize) -> Self {
         let mut founder = Member::new("n1");
         let live = watch::channel(BTreeSet::new()).0;
@@ -175,7 +175,7 @@ impl Cluster {
         cluster
     }
 
-    /// Every running member is a seed.
+    /// Joins with every running member as a seed.
     async fn join(&self, member: &Member) -> Result<NodeIdentity, JoinError> {
         self.join_with(member.settings(Some(&self.token))).await
     }
@@ -204,7 +204,7 @@ impl Cluster {
         }
     }
 
-    /// Waits until every running member has this revision of the rules.
+    /// Waits until every running member has this configuration revision.
     async fn has_revision(&self, revision: u64) {
         for member in self.running() {
             let mut state = member.node().state();
@@ -212,7 +212,7 @@ impl Cluster {
         }
     }
 
-    /// Long after a node went silent, no member takes it for a living one.
+    /// Makes all members treat a node as long unreachable.
     async fn is_silent(&self, name: &NodeName) {
         self.live.send_modify(|live| {
             live.remove(name);
@@ -222,7 +222,7 @@ impl Cluster {
         }
     }
 
-    /// Who leads. On a busy machine an election may be under way.
+    /// Waits for a leader, since an election may be in progress on a busy machine.
     async fn leader(&self) -> usize {
         let leads = |member: &Member| member.node.as_ref().is_some_and(|node| node.raft().is_leader_with_quorum());
         let found = async {
@@ -233,12 +233,12 @@ impl Cluster {
                 }
             }
         };
-        timeout(PATIENCE, found).await.expect("somebody leads")
+        timeout(PATIENCE, found).await.expect("a leader is elected")
     }
 
     async fn follower(&self) -> &Member {
         let leader = self.leader().await;
-        self.members.iter().enumerate().find(|(n, member)| *n != leader && member.node.is_some()).expect("one follows").1
+        self.members.iter().enumerate().find(|(n, member)| *n != leader && member.node.is_some()).expect("there is a follower").1
     }
 
     async fn stop(mut self) {
@@ -250,7 +250,7 @@ impl Cluster {
     }
 }
 
-/// Rules that differ with `n`.
+/// A distinct configuration for each `n`.
 fn rules(n: u8) -> RuleSet {
     let name: crate::model::VipName = format!("vip-{n}").parse().unwrap();
     let group = crate::model::VipGroup {
@@ -275,7 +275,7 @@ fn apply(base: u64, n: u8) -> Command {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_of_three_decides_and_goes_on_without_its_leader() {
+async fn three_nodes_survive_losing_the_leader() {
     let mut cluster = Cluster::of(3).await;
     cluster.votes(&[1, 2, 3]).await;
     cluster.follower().await.node().propose(apply(0, 1), PATIENCE).await.unwrap();
@@ -289,13 +289,13 @@ async fn a_cluster_of_three_decides_and_goes_on_without_its_leader() {
     survivor.propose(apply(1, 2), PATIENCE).await.unwrap();
     cluster.has_revision(2).await;
 
-    // It comes back and has everything.
+    // It returns and catches up.
     let live = cluster.live.clone();
     cluster.members[leader].try_start(&live).await.unwrap();
     cluster.has_revision(2).await;
     cluster.votes(&[1, 2, 3]).await;
 
-    // A leader that stops in order hands over: somebody leads at once, not after an election timeout.
+    // A graceful stop hands over leadership without an election timeout.
     let leader = cluster.leader().await;
     let term = cluster.members[leader].node().view().borrow().term;
     cluster.members[leader].stop().await;
@@ -305,7 +305,7 @@ async fn a_cluster_of_three_decides_and_goes_on_without_its_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_minority_says_that_it_has_no_quorum_and_takes_nothing() {
+async fn minority_has_no_quorum_and_commits_nothing() {
     let mut cluster = Cluster::of(3).await;
     cluster.votes(&[1, 2, 3]).await;
     let leader = cluster.leader().await;
@@ -322,7 +322,7 @@ async fn a_minority_says_that_it_has_no_quorum_and_takes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn all_stopped_at_once_come_back_from_disk_with_their_rules() {
+async fn full_restart_restores_configuration() {
     let mut cluster = Cluster::of(3).await;
     cluster.votes(&[1, 2, 3]).await;
     cluster.members[1].node().propose(apply(0, 7), PATIENCE).await.unwrap();
@@ -330,7 +330,7 @@ async fn all_stopped_at_once_come_back_from_disk_with_their_rules() {
     for member in &mut cluster.members {
         member.crash().await;
     }
-    // One alone has the rules again before it hears of any leader.
+    // A single node has the configuration before any leader exists.
     let live = cluster.live.clone();
     cluster.members[2].try_start(&live).await.unwrap();
     assert_eq!(cluster.members[2].node().state().borrow().rules, rules(7));
@@ -347,7 +347,7 @@ async fn all_stopped_at_once_come_back_from_disk_with_their_rules() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_far_behind_is_brought_up_by_a_snapshot() {
+async fn lagging_node_catches_up_by_snapshot() {
     let mut cluster = Cluster::of(3).await;
     cluster.votes(&[1, 2, 3]).await;
     let has = cluster.members[2].node().view().borrow().applied;
@@ -356,7 +356,7 @@ async fn a_node_far_behind_is_brought_up_by_a_snapshot() {
     for n in 0..700_u64 {
         leader.propose(apply(n, if n % 2 == 0 { 1 } else { 2 }), PATIENCE).await.unwrap();
     }
-    // Nobody has the entries any more that it lacks: only a snapshot can help it.
+    // Once the missing entries are purged everywhere, only a snapshot can help.
     for member in cluster.running() {
         let purged = |metrics: &openraft::RaftMetrics<TypeConfig>| metrics.purged.is_some_and(|id| id.index > has);
         member.node().openraft().wait(Some(PATIENCE)).metrics(purged, "entries are purged").await.unwrap();

@@ -1,4 +1,4 @@
-//! Writes the log of a new cluster: one voter, this node, and the first entries.
+//! Writes the first log of a new cluster, with this node as the only voter.
 
 use super::start::open_raft;
 use crate::{
@@ -25,33 +25,24 @@ use crate::{
 use std::{collections::BTreeMap, fmt::Display, net::SocketAddr, path::Path, sync::Arc, time::Duration};
 use tokio::time::timeout;
 
-/// A single voter decides alone, within milliseconds on a healthy disk.
+/// Generous: a single voter commits within milliseconds on a healthy disk.
 const DEADLINE: Duration = Duration::from_secs(30);
 
-/// The first voter of a cluster.
+/// The first voter of a new cluster.
 #[derive(Clone, Copy, Debug)]
 pub struct Founder<'a> {
-    /// Where its log will be.
     pub data_dir: &'a Path,
-    /// The new cluster.
     pub cluster_id: &'a str,
-    /// Its number.
     pub me: NodeId,
-    /// Its name.
     pub name: &'a NodeName,
-    /// Its Raft address.
     pub addr: SocketAddr,
-    /// The cluster's rhythm.
     pub timing: TimingProfile,
 }
 
-/// Why a cluster's first log was not written.
 #[derive(Debug, thiserror::Error)]
 pub enum FoundError {
-    /// The file.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// The entries.
     #[error("the cluster's first entries were not committed: {0}")]
     Raft(String),
 }
@@ -60,15 +51,15 @@ fn failed(error: &dyn Display) -> FoundError {
     FoundError::Raft(error.to_string())
 }
 
-/// Makes the log and commits `entries` in it. The number that one of them gives to a node must be the founder's. On failure the caller removes the
-/// file with [`discard_log`].
+/// Commits `entries` to the new, empty log. Any node ID that they assign must be the founder's. On
+/// failure the caller removes the file with [`discard_log`].
 ///
 /// # Errors
-/// A log exists already, the disk fails, or an entry is refused.
+/// The disk fails or an entry is rejected.
 pub async fn found(founder: &Founder<'_>, entries: Vec<Command>) -> Result<(), FoundError> {
     match timeout(DEADLINE, write(founder, entries)).await {
         Ok(written) => written,
-        Err(_) => Err(FoundError::Raft(format!("not within {DEADLINE:?}"))),
+        Err(_) => Err(FoundError::Raft(format!("timed out after {DEADLINE:?}"))),
     }
 }
 
@@ -89,25 +80,19 @@ async fn write(founder: &Founder<'_>, entries: Vec<Command>) -> Result<(), Found
         let response = raft.client_write(packed).await.map_err(|error| failed(&error))?;
         let id = response.data.result.map_err(|error| failed(&error))?;
         if id.is_some_and(|id| id != me) {
-            return Err(FoundError::Raft("the first node got another number".to_owned()));
+            return Err(FoundError::Raft("the first node was assigned an unexpected ID".to_owned()));
         }
     }
     let _ = raft.shutdown().await;
     log.close().await.map_err(|error| failed(&error))
 }
 
-/// Makes an empty log for the node `me`.
-///
-/// # Errors
-/// A log exists already, or the file system fails.
+/// Creates an empty log for node `me`. Fails if one exists.
 pub fn create_log(data_dir: &Path, cluster_id: &str, me: NodeId) -> Result<(), StoreError> {
     Disk::create(&data_dir.join(FILE), &LogOwner::new(cluster_id, me.0))
 }
 
-/// Removes a log that belongs to no member: it is left over from a founding or a join that failed.
-///
-/// # Errors
-/// What the file system says.
+/// Removes the log left by a failed `init` or `join`.
 pub fn discard_log(data_dir: &Path) -> Result<(), StoreError> {
     Disk::discard(&data_dir.join(FILE))
 }

@@ -1,4 +1,4 @@
-//! When this node last heard a leader that it follows, and whether that had a majority behind it.
+//! Tracks the last contact with the leader, and whether the leader had a quorum.
 
 use crate::clock::{BootClock, BootInstant, Clock};
 use std::{
@@ -6,44 +6,44 @@ use std::{
     time::Duration,
 };
 
-/// The last message of a leader that this node follows.
 #[derive(Debug, Default)]
 pub struct LeaderContact(Mutex<Option<Contact>>);
 
 #[derive(Clone, Copy, Debug)]
 struct Contact {
     at: BootInstant,
-    /// What the leader said of itself. One that has lost its majority goes on to send heartbeats for a while, again and again, in case somebody answers.
+    /// As reported by the leader. One that has lost its quorum still sends heartbeats periodically,
+    /// in case the voters return.
     is_backed: bool,
 }
 
 impl Contact {
-    /// Whether a majority is behind the leader, as far as a follower knows that hears of it at least every `longest`.
+    /// True if the leader reported a quorum within the last `longest`.
     fn has_majority(self, longest: Duration, now: BootInstant) -> bool {
         self.is_backed && now.saturating_since(self.at) <= longest
     }
 }
 
 impl LeaderContact {
-    /// The leader is heard now, and says whether a majority is behind it.
+    /// Records a message from the leader.
     pub(in crate::raft) fn now(&self, is_backed: bool) {
         *self.last() = Some(Contact { at: BootClock.now(), is_backed });
     }
 
-    /// Time since then.
+    /// Time since the last contact.
     pub fn age(&self) -> Option<Duration> {
         let last = *self.last();
         last.map(|last| BootClock.now().saturating_since(last.at))
     }
 
-    /// Whether a majority is behind the leader, which is heard at least every `longest`.
+    /// True if the leader reported a quorum within the last `longest`.
     pub fn has_majority(&self, longest: Duration) -> bool {
         let last = *self.last();
         last.is_some_and(|last| last.has_majority(longest, BootClock.now()))
     }
 
     fn last(&self) -> MutexGuard<'_, Option<Contact>> {
-        self.0.lock().expect("no holder of this lock panics")
+        self.0.lock().expect("the lock is not poisoned")
     }
 }
 
@@ -63,8 +63,10 @@ mod tests {
         u64::try_from(duration.as_millis()).unwrap()
     }
 
-    /// When a follower that `votes` or does not changes its mind about the majority, which answers the leader at all times but `gone`, all in milliseconds since
-    /// the election. The leader that has lost it is silent and sends heartbeats by turns, as openraft has it (`quorum_loss_probe_interval`).
+    /// Simulates a leader whose majority is unreachable during `gone`, and returns when a
+    /// follower's view of the quorum changes. Times are milliseconds since the election. Without a
+    /// quorum the leader alternates between silence and heartbeats, as openraft does
+    /// (`quorum_loss_probe_interval`).
     fn changes(timing: RaftTiming, votes: bool, gone: Range<u64>) -> Vec<(u64, bool)> {
         let (lease, turn) = (ms(timing.election_max), 2 * ms(timing.election_max));
         let (mut acknowledged, mut beats, mut was_backed) = (0_u64, 0_u32, true);
@@ -94,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_majority_that_goes_is_gone_without_pause_until_it_is_back() {
+    fn quorum_loss_is_reported_without_flapping() {
         for timing in [TimingProfile::Fast, TimingProfile::Lan, TimingProfile::Wan].map(RaftTiming::of) {
             let (turn, beat) = (2 * ms(timing.election_max), ms(timing.heartbeat));
             for (votes, sevenths) in
@@ -107,7 +109,7 @@ mod tests {
                 };
                 let longest = ms(timing.election_max + timing.longest_silence(votes));
                 assert!(gone.contains(&lost) && lost <= gone.start + longest + 1, "{timing:?} {votes} {gone:?}: {found:?}");
-                // The leader may just have fallen silent.
+                // The leader may have just entered a silent phase.
                 assert!((gone.end..=gone.end + turn + 3 * beat).contains(&back), "{timing:?} {votes} {gone:?}: {found:?}");
             }
         }

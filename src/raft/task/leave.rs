@@ -1,4 +1,4 @@
-//! Takes this node out of the cluster for good: the others commit that, and then take its vote.
+//! Removes this node from the cluster: the others commit the removal and then revoke its vote.
 
 use super::RaftNode;
 use crate::{
@@ -10,22 +10,24 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
 impl RaftNode {
-    /// Takes this node out of the cluster for good, and waits until the others can decide without it. Its data is of no use afterwards. A node
-    /// that the others have removed already is out.
+    /// Leaves the cluster permanently and waits until the others no longer need this node's vote.
+    /// Succeeds if it was already removed.
     ///
     /// # Errors
-    /// As [`RaftNode::propose`]; [`ProposeError::Unknown`] when the node still votes after `within`: it should stay up until it does not.
+    /// As [`RaftNode::propose`]. [`ProposeError::Unknown`] if it is still a voter after `within`;
+    /// it should then keep running until it is not.
     pub async fn leave(&self, within: Duration) -> Result<(), ProposeError> {
         let until = Instant::now() + within;
-        // No member accepts a leader that is no member any more: another leader has to take this node's vote away.
+        // Members reject a leader that is no longer a member, so another leader must revoke this
+        // node's vote.
         self.hand_over_in_time().await;
         self.set_leaving(true);
         let (mut removed, mut state) = (self.peers().removed(), self.state());
         let name = self.name();
         let gone = tokio::select! {
-            // Cancel-safe, all: a proposal that was made is found made.
+            // All arms are cancel-safe: a committed proposal shows up in the state.
             gone = self.propose(Command::NodeLeft(name.clone()), within) => gone.map(drop),
-            // A node that is no member any more gets no answer about its proposal.
+            // A removed node may get no response to its proposal.
             Ok(_) = state.wait_for(|state| !state.nodes.is_empty() && !state.nodes.contains_key(name)) => Ok(()),
             Ok(_) = removed.wait_for(Option::is_some) => return Ok(()),
         };
@@ -39,13 +41,15 @@ impl RaftNode {
         self.votes_no_more(until).await
     }
 
-    /// For a node that is no member any more: waits until a majority of the others has committed its removal, or until a member reports the removal.
+    /// After this node's removal, waits until a majority has committed its demotion, or a member
+    /// reports the removal.
+    ///
     /// # Errors
-    /// [`ProposeError::Unknown`]: at `until` it still votes, as far as it knows.
+    /// [`ProposeError::Unknown`] if it still appears to be a voter at `until`.
     pub async fn votes_no_more(&self, until: Instant) -> Result<(), ProposeError> {
         let (mut view, mut removed, me) = (self.view(), self.peers().removed(), self.id());
         let settled = async {
-            // Cancel-safe, both.
+            // Both arms are cancel-safe.
             tokio::select! {
                 _ = view.wait_for(|view| !view.voters.contains(&me)) => false,
                 Ok(_) = removed.wait_for(Option::is_some) => true,
@@ -54,15 +58,16 @@ impl RaftNode {
         match timeout_at(until, settled).await {
             Ok(true) => Ok(()),
             Ok(false) => self.removal_is_committed(until).await,
-            Err(_) => Err(ProposeError::Unknown { why: "it is no member any more, but still votes".to_owned() }),
+            Err(_) => Err(ProposeError::Unknown { why: "it is no longer a member, but is still a voter".to_owned() }),
         }
     }
 
-    /// A leader sees its own removal when it has written it; it must stay until a majority of the others has.
+    /// A leader sees its own demotion as soon as it is written, but must stay until it is
+    /// committed.
     async fn removal_is_committed(&self, until: Instant) -> Result<(), ProposeError> {
         let mut metrics = self.raft().metrics();
         let me = self.id().0;
-        // Only a leader can know this before others do; a follower that no longer votes was told so by a leader.
+        // A follower that is no longer a voter learned that from a leader, and need not wait.
         while {
             let metrics = metrics.borrow_watched();
             metrics.state == ServerState::Leader

@@ -22,17 +22,15 @@ use openraft::async_runtime::WatchReceiver;
 use std::{net::SocketAddr, path::Path, sync::Arc, time::Duration};
 use tokio::{sync::watch, task::spawn_blocking};
 
-/// Deadline of a whole snapshot.
+/// Timeout for fetching a snapshot.
 const FETCH_DEADLINE: Duration = Duration::from_secs(30);
 
-/// A director that has applied entries which this node's log does not have.
+/// A director that has applied entries missing from this node's log.
 #[derive(Clone, Copy, Debug)]
 pub struct NewerReplica {
-    /// Its number.
     pub id: NodeId,
-    /// Its address.
     pub addr: SocketAddr,
-    /// The revision of its rules.
+    /// The revision of its cluster configuration.
     pub revision: u64,
     /// The cluster was recovered after this node's last entry.
     pub is_recovered: bool,
@@ -41,32 +39,31 @@ pub struct NewerReplica {
 /// Another member's applied state.
 #[derive(Debug)]
 pub struct FetchedState {
-    /// The last entry in it.
+    /// Index of the last applied entry.
     pub index: u64,
-    /// The state.
     pub state: ClusterState,
-    /// The same as a log for this node.
+    /// The same state as a replacement for this node's log.
     pub replacement: Replacement,
 }
 
 impl RaftNode {
-    /// The state with the last entry that is in it.
+    /// The state with its log position.
     pub fn applied(&self) -> watch::Receiver<Arc<AppliedState>> {
         self.inner.applied.clone()
     }
 
-    /// How long the log's commits take, if the disk is slow.
+    /// The log's commit latency, if the disk is slow.
     pub fn slow_disk(&self) -> Option<Duration> {
         self.log().slow_commits()
     }
 
     /// The last leader whose log contradicted what this node has committed, and when.
     pub fn last_conflict(&self) -> Option<(NodeId, BootInstant)> {
-        *self.inner.conflict.lock().expect("no holder of this lock panics")
+        *self.inner.conflict.lock().expect("the lock is not poisoned")
     }
 
-    /// Whether the request's sender lacks entries that this node has committed, which only a
-    /// restored disk brings about. openraft would truncate them without undoing their effects.
+    /// True if the sender lacks entries that this node has committed, which only happens after a
+    /// disk restore. openraft would truncate them without undoing their effects.
     pub(in crate::raft) fn is_conflict(&self, request: &RaftRequest) -> bool {
         let (vote, ids, is_backed): (_, Vec<LogId>, _) = match request {
             RaftRequest::Append { request, is_backed } => {
@@ -76,19 +73,20 @@ impl RaftNode {
             RaftRequest::Snapshot { vote, meta, is_backed, .. } => (*vote, meta.last_log_id.into_iter().collect(), *is_backed),
             RaftRequest::Vote(_) | RaftRequest::PreVote(_) | RaftRequest::Transfer(_) => return false,
         };
-        // A deposed leader may have anything; openraft tells it of the later vote.
+        // A deposed leader's log may differ legitimately; openraft rejects it with the higher vote.
         let conflicts = Some(vote) >= self.log().vote() && ids.iter().any(|id| self.log().contradicts_committed(id));
         if conflicts && is_backed {
-            *self.inner.conflict.lock().expect("no holder of this lock panics") = Some((request.speaks_for(), BootClock.now()));
+            *self.inner.conflict.lock().expect("the lock is not poisoned") = Some((request.speaks_for(), BootClock.now()));
         }
         conflicts
     }
 
-    /// Asks the node at `addr` how far it has come. `None`: it is no director, is not ahead, or
-    /// lacks an administrator's last change on this node, which counts more than older ones.
+    /// Queries the replica at `addr`. Returns `None` if it is not a director, is not ahead, or
+    /// lacks the last administrative change made on this node, which takes precedence over older
+    /// ones.
     ///
     /// # Errors
-    /// No answer. Version 0.1.0 closes the connection.
+    /// The call failed. Version 0.1.0 closes the connection.
     pub async fn newer_replica_at(
         &self,
         id: Option<NodeId>,
@@ -104,10 +102,7 @@ impl RaftNode {
         Ok((is_director && is_ahead).then_some(NewerReplica { id: answer.node, addr, revision: answer.revision, is_recovered }))
     }
 
-    /// Fetches a member's applied state.
-    ///
-    /// # Errors
-    /// Why there is none, in one line.
+    /// Fetches a member's applied state. The error is a one-line message.
     pub async fn fetch_state(&self, id: NodeId, addr: SocketAddr) -> Result<FetchedState, String> {
         let called = self.peers().call_at(Some(id), addr, &FetchState { snapshot: true, entry: None }, FETCH_DEADLINE).await;
         let (answer, _) = called.map_err(|error| error.to_string())?;
@@ -115,7 +110,7 @@ impl RaftNode {
         let index = snapshot.meta.last_log_id.ok_or("it has no state yet")?.index;
         let state = state_machine::decode(&snapshot.data).map_err(|error| error.to_string())?.restored();
         if state.cluster_id != self.cluster_id() {
-            return Err("its state is of another cluster".to_owned());
+            return Err("its state belongs to another cluster".to_owned());
         }
         Ok(FetchedState { index, state, replacement: Replacement { snapshot, term: answer.term } })
     }

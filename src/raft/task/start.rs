@@ -1,4 +1,4 @@
-//! The start of a node's Raft: it opens the log, runs openraft, and starts the tasks that look after it.
+//! Starts Raft: opens the log, starts openraft and spawns the surrounding tasks.
 
 use super::{Inner, OurRaft, PEER_SERVER, RaftNode};
 use crate::{
@@ -32,33 +32,25 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// The settings of a Raft's start.
 #[derive(Clone)]
 pub struct RaftSettings {
-    /// Where its log is.
     pub data_dir: PathBuf,
-    /// The cluster.
     pub cluster_id: String,
-    /// This node's number in it.
     pub me: NodeId,
-    /// This node's name in it.
     pub name: NodeName,
-    /// The cluster's rhythm.
     pub timing: TimingProfile,
-    /// The bootstrap peers: the members when this node joined.
+    /// The members at the time this node joined.
     pub bootstrap_peers: Vec<BootstrapPeer>,
-    /// The certificate that it presents and the CAs that it trusts. The certificate renewal replaces them in place.
+    /// Updated in place by certificate renewal.
     pub credentials: Credentials,
 }
 
 impl RaftNode {
-    /// Starts this node's Raft. When it returns, everything that was known as committed at the last stop is in [`RaftNode::state`].
+    /// Starts Raft. On return, [`RaftNode::state`] includes everything known to be committed at the
+    /// last stop.
     ///
-    /// `live` are the nodes whose gossip is heard. Cancelling `shutdown` stops it: leadership is handed over, the log closed; then
-    /// [`RaftNode::stopped`] returns.
-    ///
-    /// # Errors
-    /// The log cannot be used.
+    /// `live` lists the nodes that gossip considers reachable. Cancelling `shutdown` hands over
+    /// leadership and closes the log, after which [`RaftNode::stopped`] resolves.
     pub async fn start(
         settings: RaftSettings,
         membership_observer: Arc<dyn MembershipObserver>,
@@ -127,15 +119,15 @@ impl RaftNode {
         fault: watch::Sender<Option<RaftFault>>,
     ) {
         let Inner { tasks, shutdown, halt, .. } = self.inner.as_ref();
-        // Tasks that serve until `halt` may end once the others have been told to.
+        // Tasks that run until serving stops may end any time after `shutdown`.
         tasks.spawn("raft view", shutdown, view_task::run(self.clone(), view, state, halt.clone()));
         tasks.spawn("raft fault watch", shutdown, view_task::watch_faults(self.clone(), fault, shutdown.clone()));
         tasks.spawn("raft leader", shutdown, leader_task::run(self.clone(), liveness, shutdown.clone()));
-        tasks.spawn("raft vouching", shutdown, vouch_task::run(self.clone(), shutdown.clone()));
+        tasks.spawn("raft voter lookup", shutdown, vouch_task::run(self.clone(), shutdown.clone()));
         tokio::spawn(self.clone().stop_when_told());
     }
 
-    /// Takes connections of other nodes at `listener` until this node's Raft has handed over, and gives their questions to `answers`.
+    /// Serves RPCs on `listener` until leadership has been handed over during shutdown.
     pub fn serve(&self, listener: TcpListener, credentials: Credentials, answers: Arc<dyn Answers>) {
         let Inner { tasks, shutdown, halt, directory, me, .. } = self.inner.as_ref();
         let port = Port { me: *me, directory: directory.clone(), credentials, answers };
@@ -143,7 +135,8 @@ impl RaftNode {
     }
 }
 
-/// Starts openraft over an open log. When it returns, openraft has applied everything up to the stored committed index.
+/// Starts openraft on an open log. On return it has applied everything up to the stored commit
+/// index.
 pub(super) async fn open_raft(
     cluster_id: &str,
     me: NodeId,

@@ -1,4 +1,4 @@
-//! Stops a node's Raft: it hands leadership over, answers until that is done, and closes its log.
+//! Stops Raft: hands over leadership, keeps serving until that is done, and closes the log.
 
 use super::{RaftNode, leadership};
 use crate::model::NodeId;
@@ -6,14 +6,14 @@ use openraft::{ServerState, async_runtime::WatchReceiver};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// How long a leader that stops waits for another one to take over.
+/// Timeout for a successor to take over from a stopping leader.
 const HAND_OVER: Duration = Duration::from_millis(500);
-/// How long openraft and the log may take to stop, each.
+/// Timeout for each stage of the shutdown.
 const STOP: Duration = Duration::from_secs(1);
 
 impl RaftNode {
     pub(super) async fn stop_when_told(self) {
-        // Callers that wait for the end must be released, whatever happens here.
+        // Release waiters even if this task panics or is cancelled.
         let _stopped = self.inner.stopped.clone().drop_guard();
         self.inner.shutdown.cancelled().await;
         self.hand_over_in_time().await;
@@ -30,14 +30,14 @@ impl RaftNode {
         }
     }
 
-    /// Gives leadership to another voter, if this node leads.
+    /// Hands over leadership, if this node has it, within a timeout.
     pub(crate) async fn hand_over_in_time(&self) {
         if timeout(HAND_OVER, self.hand_over()).await.is_err() {
-            tracing::warn!("leadership was not taken over in time");
+            tracing::warn!("leadership transfer timed out");
         }
     }
 
-    /// Gives leadership to the voter whose log is nearest, and waits until it is gone.
+    /// Transfers leadership to the most up-to-date voter and waits for it.
     async fn hand_over(&self) {
         let metrics = self.inner.raft.metrics();
         let (leads, successor) = {
@@ -45,15 +45,17 @@ impl RaftNode {
             (metrics.state == ServerState::Leader, leadership::successor(&metrics, &self.state().borrow()))
         };
         let Some(successor) = successor.filter(|_| leads) else { return };
-        tracing::info!(node = %NodeId(successor), "leadership is handed over");
+        tracing::info!(node = %NodeId(successor), "transferring raft leadership");
         if !self.transfer_to(successor).await {
             return;
         }
-        // The successor's first entry should find this node still answering, or a cluster of two or three waits for nothing.
+        // Keep serving for the successor's first entry, which a cluster of two or three needs to
+        // commit.
         sleep(self.inner.timing.pause).await;
     }
 
-    /// Has `successor` lead, and waits until this node does not. `false`: openraft has ended.
+    /// Transfers leadership and waits until this node has stepped down. Returns false if openraft
+    /// has stopped.
     pub(in crate::raft) async fn transfer_to(&self, successor: u64) -> bool {
         let mut metrics = self.raft().metrics();
         if self.raft().trigger().transfer_leader(successor).await.is_err() {
@@ -67,13 +69,13 @@ impl RaftNode {
         true
     }
 
-    /// Ends like a killed process, without telling other nodes or handing leadership over.
+    /// Stops like a killed process, without a handover.
     #[cfg(test)]
     pub(crate) async fn crash(&self) {
         self.inner.halt.cancel();
         let _ = self.inner.raft.shutdown().await;
         let _ = self.inner.log.close().await;
-        // Whoever starts it again wants its port.
+        // A restart needs the port.
         let port_is_free = async {
             while self.inner.tasks.running().contains(super::PEER_SERVER) {
                 sleep(Duration::from_millis(1)).await;
@@ -82,13 +84,13 @@ impl RaftNode {
         timeout(STOP, port_is_free).await.expect("the port is free in time");
     }
 
-    /// Waits until `count` vote and no change of that is under way.
+    /// Waits until there are `count` voters and no change is in progress.
     #[cfg(test)]
     pub(crate) async fn voters_settled(&self, count: usize, within: Duration) {
         let settled = |metrics: &openraft::RaftMetrics<super::TypeConfig>| {
             let sets = metrics.membership_config.membership().get_joint_config();
             sets.len() == 1 && sets[0].len() == count
         };
-        self.raft().wait(Some(within)).metrics(settled, "so many vote").await.unwrap();
+        self.raft().wait(Some(within)).metrics(settled, "the expected number of voters").await.unwrap();
     }
 }

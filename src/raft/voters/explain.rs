@@ -1,4 +1,4 @@
-//! Explains why a node votes or does not, for `status`. Pure.
+//! Explains why each node is or is not a voter, for `status`.
 
 use super::{
     next_change::{DEAD_AFTER, MembershipInput, precedence, record, wanted_move, wanted_voters},
@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-/// The texts of `status` that explain why each member votes or does not. The voters to aim at are worked out once for all of them.
+/// Returns the explanation for each member.
 pub fn reasons(input: &MembershipInput) -> BTreeMap<NodeName, String> {
     let voters: BTreeSet<NodeId> = input.members.voters.iter().flatten().copied().collect();
     let plan = wanted_move(input, &voters, true).unwrap_or_default();
@@ -24,30 +24,29 @@ fn votes(input: &MembershipInput, voters: &BTreeSet<NodeId>, node: &NodeRecord, 
     let Some(silent) = silent_for(input, node) else {
         return format!("votes: {}", why_it_votes(input, voters, node, plan));
     };
-    let text = format!("votes: not heard for {}", words(silent));
+    let text = format!("votes: unreachable for {}", words(silent));
     match (silent < DEAD_AFTER, plan.out.contains(&node.id)) {
         (true, _) => {
             let left = words(DEAD_AFTER.saturating_sub(silent));
             match fate_when_dead(input, voters, node) {
                 SilentVoter::Replaced => format!("{text}, will be replaced in {left}"),
-                SilentVoter::Dropped => format!("{text}, will vote no more in {left}"),
+                SilentVoter::Dropped => format!("{text}, will lose its vote in {left}"),
                 SilentVoter::Stays => text,
             }
         }
-        (false, true) if plan.into.is_empty() => format!("{text}, stops voting now"),
+        (false, true) if plan.into.is_empty() => format!("{text}, is losing its vote"),
         (false, true) => format!("{text}, is being replaced"),
-        (false, false) => format!("{text}, and nobody can take its place"),
+        (false, false) => format!("{text}, and no replacement is available"),
     }
 }
 
-/// What happens to a silent voter.
 enum SilentVoter {
     Replaced,
     Dropped,
     Stays,
 }
 
-/// If it stays silent until it counts as dead, and nothing else happens.
+/// The outcome if the voter stays unreachable until it counts as dead, and nothing else changes.
 fn fate_when_dead(input: &MembershipInput, voters: &BTreeSet<NodeId>, node: &NodeRecord) -> SilentVoter {
     let mut silent_for: BTreeMap<NodeName, Duration> = input.silent_for.clone();
     silent_for.insert(node.name.clone(), DEAD_AFTER);
@@ -63,8 +62,8 @@ fn why_it_votes(input: &MembershipInput, voters: &BTreeSet<NodeId>, node: &NodeR
     let role = role(node);
     if plan.out.contains(&node.id) {
         return match plan.into.first().and_then(|id| record(input, *id)) {
-            Some(next) => format!("{role}, until {} takes its place", next.name),
-            None => format!("{role}, soon no more: fewer voters are better now"),
+            Some(next) => format!("{role}, until {} replaces it", next.name),
+            None => format!("{role}, about to lose its vote: the voter set is shrinking"),
         };
     }
     if node.roles.has(Role::Director) {
@@ -84,11 +83,11 @@ fn why_it_votes(input: &MembershipInput, voters: &BTreeSet<NodeId>, node: &NodeR
 
 fn does_not_vote(input: &MembershipInput, voters: &BTreeSet<NodeId>, node: &NodeRecord, plan: &Move) -> String {
     let why = if let Some(silent) = silent_for(input, node) {
-        format!("not heard for {}", words(silent))
+        format!("unreachable for {}", words(silent))
     } else if !input.members.addresses.contains_key(&node.id) || !input.caught_up.contains(&node.id) {
         "its log is not up to date yet".to_owned()
     } else if plan.into.contains(&node.id) {
-        return "does not vote yet: it will in a moment".to_owned();
+        return "does not vote yet: about to be promoted".to_owned();
     } else {
         enough_others(input, voters, node)
     };
@@ -106,11 +105,11 @@ fn enough_others(input: &MembershipInput, voters: &BTreeSet<NodeId>, node: &Node
     };
     let full = voters.len() >= wanted_voters(input);
     if full && wanted_voters(input) < most_voters(input.nodes.len()) {
-        return format!("{others}, and with more the majority would depend on real servers");
+        return format!("{others}, and with more voters the quorum would depend on real servers");
     }
     match (full, input.lately_back.contains(&node.name)) {
-        (false, true) => format!("{others}, and it is back only lately"),
-        (true, _) if voters.len() + 1 == input.nodes.len() => format!("{others}, and one more would survive no more failures"),
+        (false, true) => format!("{others}, and it only recently came back"),
+        (true, _) if voters.len() + 1 == input.nodes.len() => format!("{others}, and one more would not tolerate more failures"),
         (true, _) | (false, false) => others,
     }
 }

@@ -1,4 +1,5 @@
-//! The leader task: changes the membership step by step, and has snapshots made before the log grows long.
+//! The leader task: changes the membership one step at a time. On every node it also snapshots long
+//! logs.
 
 use super::{
     explain,
@@ -26,27 +27,29 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// How often a leader checks for work, besides whenever its Raft state changes.
+/// The leader's poll interval, in addition to waking on Raft state changes.
 const EVERY: Duration = Duration::from_millis(100);
-/// How often a leader checks while the membership rests.
+/// The leader's poll interval while the membership is stable.
 const SELDOM: Duration = Duration::from_millis(500);
-/// How often other nodes check the length of the log. They take in a change of liveness at once; a new leader counts anew anyway.
+/// The poll interval on other nodes, which only check the log size. Liveness changes wake them at
+/// once.
 const RARELY: Duration = Duration::from_secs(2);
-/// A change that is not committed by then is left to the leader of that time; its next check sees the result.
+/// Timeout for a membership change. The next poll, or the next leader, sees its outcome.
 const CHANGE_DEADLINE: Duration = Duration::from_secs(5);
-/// A learner that lacks no more entries than this is up to date enough to vote.
+/// A learner that lags by at most this many entries may be promoted.
 const NEARLY: u64 = 100;
-/// A voter that stops voting goes on as a learner, until it is removed as one.
+/// A demoted voter stays a learner until it is removed separately.
 const KEEP_AS_LEARNER: bool = true;
-/// A snapshot is made when the log's entries are this long together, however few they are.
+/// A log of this size triggers a snapshot, however few entries it has.
 const LONG_LOG_BYTES: usize = 8 << 20;
 
-/// The times since when the leader has seen its term and the membership unchanged (docs/lease.md, "Changes of the voters").
+/// Tracks how long the term and the membership have been unchanged (see docs/internals/lease.md on
+/// voter changes).
 #[derive(Default)]
 struct Watch {
-    /// The term it leads, and since when it has seen that.
+    /// The term that this node leads, and since when.
     leads: Option<(u64, BootInstant)>,
-    /// The last membership entry, and since when it has seen that committed.
+    /// The last membership entry, and when it was seen committed.
     settled: Option<(Option<LogId>, BootInstant)>,
 }
 
@@ -62,14 +65,16 @@ impl Watch {
         }
     }
 
-    /// Time since the later of both; nothing while one of them is not so.
+    /// Time since the later of the two, or `None` unless this node leads with a committed
+    /// membership.
     fn quiet_for(&self, now: BootInstant) -> Option<Duration> {
         let (_, leads) = self.leads?;
         let (_, settled) = self.settled?;
         Some(now.saturating_since(leads.max(settled)))
     }
 
-    /// A step may be waiting for a moment to pass until the membership has rested for some time.
+    /// Polls often until the membership has been stable for a while, because a step may be waiting
+    /// for that.
     fn until_next_look(&self, now: BootInstant) -> Duration {
         match self.leads {
             None => RARELY,
@@ -87,7 +92,7 @@ fn is_settled(metrics: &RaftMetrics<TypeConfig>) -> bool {
     metrics.membership_config.log_id() == metrics.committed_membership_config.log_id()
 }
 
-/// Runs the leader task while this node leads; publishes the members' liveness always.
+/// Manages the membership while this node leads, and always publishes the members' liveness.
 pub async fn run(node: RaftNode, liveness: watch::Sender<Arc<Liveness>>, shutdown: CancellationToken) {
     let mut server = node.raft().server_metrics();
     let (mut state, mut live) = (node.state(), node.live());
@@ -95,9 +100,9 @@ pub async fn run(node: RaftNode, liveness: watch::Sender<Arc<Liveness>>, shutdow
     loop {
         let every = watch.until_next_look(BootClock.now());
         tokio::select! {
-            // All cancel-safe: they only say that it is time to look.
+            // All arms are cancel-safe.
             () = shutdown.cancelled() => return,
-            // openraft is gone, which `view_task::watch_faults` says.
+            // openraft has stopped, which the fault watcher reports.
             changed = server.changed() => if changed.is_err() { return shutdown.cancelled().await },
             Ok(()) = state.changed() => {}
             Ok(()) = live.changed() => {}
@@ -105,7 +110,7 @@ pub async fn run(node: RaftNode, liveness: watch::Sender<Arc<Liveness>>, shutdow
         }
         keep_log_short(&node).await;
         tokio::select! {
-            // A change that is cancelled may still be committed; the next leader sees it.
+            // A cancelled change may still be committed; the next leader sees it.
             () = shutdown.cancelled() => return,
             () = lead(&node, &mut watch, &liveness) => {}
         }
@@ -118,7 +123,7 @@ async fn keep_log_short(node: &RaftNode) {
     }
     let applied = node.published().borrow().applied;
     let covered = node.raft().metrics().borrow_watched().snapshot.map_or(0, |id| id.index);
-    // `view_task` reports a stopped Raft.
+    // The fault watcher reports a stopped Raft.
     if covered < applied {
         let _ = node.raft().trigger().snapshot().await;
     } else {
@@ -131,7 +136,8 @@ async fn lead(node: &RaftNode, watch: &mut Watch, liveness: &watch::Sender<Arc<L
     let now = BootClock.now();
     let led = watch.leads.map(|(term, _)| term);
     watch.look(&metrics, now);
-    // A new leader counts anew: as a follower it did not act upon what it heard, and its gossip may have been cut off.
+    // A new leader restarts the liveness timers, because its gossip may have been partitioned
+    // before.
     let begins = watch.leads.map(|(term, _)| term).is_some_and(|term| led != Some(term));
     let state = node.state().borrow().clone();
     let live: BTreeSet<NodeName> = node.live().borrow().clone();
@@ -178,23 +184,23 @@ fn hear<'a>(
     });
 }
 
-/// A leader that is to lose its vote gives leadership to another node, which then takes the vote. Leadership ends without an election timeout.
+/// A leader that must lose its vote transfers leadership first, which avoids an election timeout.
 async fn hand_over(node: &RaftNode, seen: &RaftMetrics<TypeConfig>) {
     let Some(successor) = leadership::successor(seen, &node.state().borrow()) else { return };
-    tracing::info!(node = %NodeId(successor), "leadership is handed over: this node is to lose its vote");
+    tracing::info!(node = %NodeId(successor), "transferring raft leadership before this node loses its vote");
     if timeout(CHANGE_DEADLINE, node.transfer_to(successor)).await.is_err() {
-        tracing::warn!("leadership was not taken over in time");
+        tracing::warn!("leadership transfer timed out");
     }
 }
 
 impl RaftNode {
-    /// Why each member votes or does not, in words, as far as this node can tell: the leader knows best.
+    /// Explains why each member is or is not a voter. Most accurate on the leader.
     pub fn voters_why(&self) -> BTreeMap<NodeName, String> {
         let metrics = self.raft().metrics().borrow_watched().clone();
         let now = BootClock.now();
         let (state, live, heard) = (self.state().borrow().clone(), self.live().borrow().clone(), self.liveness());
         let members = members(&metrics);
-        // Only a leader knows how up to date the other nodes' logs are.
+        // Only the leader knows the other nodes' log positions.
         let caught_up = match &metrics.replication {
             Some(_) => caught_up(&metrics),
             None => members.addresses.keys().copied().collect(),
@@ -218,7 +224,7 @@ impl RaftNode {
         explain::reasons(&input)
     }
 
-    /// The members that this node does not hear now, and for how long it has not. A leader counts from when it began to lead.
+    /// The unreachable members and for how long. A leader counts from its election.
     pub fn silent_for(&self) -> BTreeMap<NodeName, Duration> {
         self.liveness().silent_for(BootClock.now())
     }
@@ -243,7 +249,7 @@ fn caught_up(metrics: &RaftMetrics<TypeConfig>) -> BTreeSet<NodeId> {
     replication.filter(|(_, matched)| near(matched)).map(|(id, _)| NodeId(*id)).collect()
 }
 
-/// Nodes that have acknowledged a heartbeat or an entry lately.
+/// Nodes that recently acknowledged a heartbeat or an entry.
 fn acking(metrics: &RaftMetrics<TypeConfig>, timing: RaftTiming) -> BTreeSet<NodeId> {
     use openraft::Instant;
     let votes = |id: &u64| metrics.membership_config.voter_ids().any(|voter| voter == *id);
@@ -252,7 +258,7 @@ fn acking(metrics: &RaftMetrics<TypeConfig>, timing: RaftTiming) -> BTreeSet<Nod
     lately.map(|(id, _)| NodeId(*id)).collect()
 }
 
-/// Nodes that know the effective membership.
+/// Nodes that have stored the effective membership.
 fn told(metrics: &RaftMetrics<TypeConfig>) -> BTreeSet<NodeId> {
     let Some(entry) = metrics.membership_config.log_id() else { return BTreeSet::new() };
     let replication = metrics.replication.iter().flatten();
@@ -261,8 +267,8 @@ fn told(metrics: &RaftMetrics<TypeConfig>) -> BTreeSet<NodeId> {
 }
 
 async fn carry_out(node: &RaftNode, seen: &RaftMetrics<TypeConfig>, change: MembershipChange) {
-    tracing::info!(?change, term = seen.current_term, "membership changes");
-    // Only as the leader, and over the membership, that the decision was made for.
+    tracing::info!(?change, term = seen.current_term, "changing the raft membership");
+    // Apply the change only under the leader and the membership for which it was planned.
     let preconditions = [
         Precondition::CommittedLeaderId { committed_leader_id: seen.vote.leader_id },
         Precondition::LastMembershipLogId { last_membership_log_id: *seen.membership_config.log_id() },
@@ -278,7 +284,7 @@ fn to_openraft(change: &MembershipChange) -> ChangeMembers<u64, RaftMember> {
     let one = |id: &NodeId| BTreeSet::from([id.0]);
     let with = |record: &NodeRecord| BTreeMap::from([(record.id.0, RaftMember { name: record.name.clone(), addr: record.addr })]);
     match change {
-        // An empty addition to the newer set, which openraft takes as: go to the newer set.
+        // An empty addition makes openraft move from the joint configuration to the new set.
         MembershipChange::Complete => ChangeMembers::AddVoterIds(BTreeSet::new()),
         MembershipChange::RemoveVoter(id) | MembershipChange::Demote(id) => ChangeMembers::RemoveVoters(one(id)),
         MembershipChange::Promote(id) => ChangeMembers::AddVoterIds(one(id)),

@@ -1,4 +1,5 @@
-//! The liveness of each member: heard or silent, since when; and which members came back so lately that they should not be relied upon. Pure.
+//! Tracks how long each member has been reachable or unreachable, and which are on probation after
+//! returning.
 
 use super::next_change::DEAD_AFTER;
 use crate::{clock::BootInstant, model::NodeName};
@@ -7,33 +8,34 @@ use std::{
     time::Duration,
 };
 
-/// How long a member that was dead and came back has to be heard before it displaces other voters. Doubles each time, so that a node that
-/// dies and comes back all day changes the voters a few times, not all day.
+/// Time that a returned member must stay up before it displaces other voters. It doubles each
+/// time, so a flapping node changes the voters only a few times.
 const PROBATION: Duration = DEAD_AFTER;
-/// Doubled no more often than this: about half an hour.
+/// Caps the probation at about half an hour.
 const MOST_DOUBLINGS: u32 = 5;
-/// After being heard for so long its former deaths count no more.
+/// Earlier failures are forgotten after this much uptime.
 const FORGIVEN_AFTER: Duration = Duration::from_secs(3 * 3600);
 
-/// The liveness of the members, as one node has observed it since its start.
+/// The members' liveness, as observed by this node.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Liveness {
     nodes: BTreeMap<NodeName, Spell>,
 }
 
-/// The present state of one member, heard or silent, with its beginning.
+/// A member's current state and its start time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Spell {
     live: bool,
     since: BootInstant,
-    /// Whether it was ever heard: a member that never was has not fallen silent.
+    /// It has been reachable at least once.
     heard: bool,
-    /// How often it was silent for [`DEAD_AFTER`] and came back.
+    /// Number of returns after being unreachable for [`DEAD_AFTER`].
     deaths: u32,
 }
 
 impl Liveness {
-    /// Takes in who is heard now. Says whether anything is different from before. Nodes that are no members are forgotten.
+    /// Records the currently reachable members and drops non-members. Returns true if anything
+    /// changed.
     pub fn look<'a>(&mut self, members: impl Iterator<Item = &'a NodeName>, live: &BTreeSet<NodeName>, now: BootInstant) -> bool {
         let next: BTreeMap<NodeName, Spell> = members
             .map(|name| {
@@ -47,18 +49,18 @@ impl Liveness {
         differs
     }
 
-    /// The silent members, and for how long each has been.
+    /// The unreachable members, and for how long.
     pub fn silent_for(&self, now: BootInstant) -> BTreeMap<NodeName, Duration> {
         let silent = self.nodes.iter().filter(|(_, spell)| !spell.live);
         silent.map(|(name, spell)| (name.clone(), now.saturating_since(spell.since))).collect()
     }
 
-    /// Since when a member that was heard is silent.
+    /// When a previously reachable member became unreachable.
     pub fn fell_silent(&self, name: &NodeName) -> Option<BootInstant> {
         self.nodes.get(name).filter(|spell| spell.heard && !spell.live).map(|spell| spell.since)
     }
 
-    /// Members that were dead and have not been back for long, or have fallen silent again only lately.
+    /// Members that recently returned from being dead, or failed again soon after.
     pub fn lately_back(&self, now: BootInstant) -> BTreeSet<NodeName> {
         self.nodes.iter().filter(|(_, spell)| spell.is_lately_back(now)).map(|(name, _)| name.clone()).collect()
     }
@@ -78,7 +80,7 @@ impl Spell {
             (false, true) if lasted >= DEAD_AFTER => {
                 Self { live, since: now, heard: true, deaths: self.deaths.saturating_add(1) }
             }
-            // A short silence does not start its probation anew.
+            // A short outage does not count as a death.
             (false, true) => Self { live, since: now, heard: true, ..self },
         }
     }
@@ -108,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn silence_is_counted_from_when_it_began_and_anew_by_a_new_listener() {
+    fn unreachable_time_starts_at_first_observation() {
         let mut liveness = Liveness::default();
         assert!(look(&mut liveness, true, 10));
         assert!(!look(&mut liveness, true, 11));
@@ -124,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn only_who_was_heard_falls_silent() {
+    fn never_reachable_member_has_no_loss_time() {
         let mut liveness = Liveness::default();
         look(&mut liveness, false, 10);
         assert_eq!(liveness.fell_silent(&name()), None);
@@ -136,24 +138,24 @@ mod tests {
     }
 
     #[test]
-    fn who_was_dead_is_lately_back_for_longer_each_time_and_forgiven_in_the_end() {
+    fn probation_doubles_and_is_eventually_reset() {
         let mut liveness = Liveness::default();
         look(&mut liveness, true, 0);
         look(&mut liveness, false, 10);
         look(&mut liveness, true, 69);
-        assert!(liveness.lately_back(at(69)).is_empty(), "59 s of silence are no death");
+        assert!(liveness.lately_back(at(69)).is_empty(), "59 s do not count as dead");
         look(&mut liveness, false, 100);
         look(&mut liveness, true, 160);
         assert_eq!(liveness.lately_back(at(219)), BTreeSet::from([name()]));
         assert!(liveness.lately_back(at(220)).is_empty());
         look(&mut liveness, false, 300);
-        assert_eq!(liveness.lately_back(at(300)), BTreeSet::from([name()]), "it is silent again");
+        assert_eq!(liveness.lately_back(at(300)), BTreeSet::from([name()]), "it is unreachable again");
         look(&mut liveness, true, 360);
         assert_eq!(liveness.lately_back(at(479)), BTreeSet::from([name()]));
         assert!(liveness.lately_back(at(480)).is_empty());
         look(&mut liveness, true, 20_000);
         look(&mut liveness, false, 20_001);
         look(&mut liveness, true, 20_061);
-        assert!(liveness.lately_back(at(20_121)).is_empty(), "the first death again");
+        assert!(liveness.lately_back(at(20_121)).is_empty(), "the probation was reset");
     }
 }

@@ -1,4 +1,5 @@
-//! The voters: which set would be best, which membership change comes next, which members are alive, and why a member votes or does not.
+//! Voter management: choosing the best set, planning membership changes, tracking liveness and
+//! explaining the result.
 
 mod explain;
 pub mod leader_task;

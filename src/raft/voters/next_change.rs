@@ -1,5 +1,5 @@
-//! The next membership change: up to five voters, an odd number of them, directors and witnesses first, spread over zones, the living instead of the
-//! dead, one at a time. Pure.
+//! Plans the next membership change. The goal is an odd number of up to five live voters, directors
+//! and witnesses first, spread over zones. Changes are made one at a time.
 
 use super::selection::{self, Precedence, VoterCandidate, VoterChange, Zone, best_addition, voter_limit};
 use crate::model::{NodeId, NodeName, NodeRecord, Role};
@@ -9,85 +9,84 @@ use std::{
     time::Duration,
 };
 
-/// A voter that has been silent for so long is dead: another member takes its place. Long enough for a machine to restart, so that an upgrade
-/// changes no voters; short enough that the next failure, minutes later, meets whole voters again. Nothing waits for it: a majority decides
-/// without the dead one all the while.
+/// A voter unreachable for this long counts as dead and is replaced. Long enough for a reboot, so
+/// that an upgrade changes no voters; short enough to restore redundancy before the next failure.
+/// Nothing waits for it, because the majority works without the dead voter meanwhile.
 pub const DEAD_AFTER: Duration = Duration::from_secs(60);
-/// A living voter is displaced for a better one only when the membership has rested for this time: while nodes come one after the other, each of
-/// them changes which set is best.
+/// A live voter is displaced by a better one only after the membership has been stable this long.
+/// While nodes join one by one, each changes which set is best.
 pub(super) const CALM: Duration = Duration::from_secs(10);
-/// How long a node that left is still sent entries if it does not acknowledge that it has them: it may be gone.
+/// Time for which a departed node that does not acknowledge is still sent entries.
 const TELL: Duration = Duration::from_secs(5);
 
-/// One step. Each becomes one membership entry (two where voters change: a joint one, then at once the uniform one).
+/// One step. It becomes one membership entry, or two (joint, then uniform) if it changes the
+/// voters.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum MembershipChange {
-    /// Finish a joint membership that a former leader left behind: go to its new set.
+    /// Finishes a joint configuration left by a previous leader.
     Complete,
-    /// A voter that is no member any more becomes a learner, which is removed next. As a learner it is told that it may stop.
+    /// Demotes a voter that has left. As a learner it still learns that it may stop, and is removed
+    /// next.
     RemoveVoter(NodeId),
-    /// A learner votes from now on.
     Promote(NodeId),
-    /// A voter becomes a learner: it is dead, or others make better voters, or the number of voters would be even.
+    /// Demotes a voter that is dead, outranked, or makes the count even.
     Demote(NodeId),
-    /// A node starts to follow the log.
     AddLearner(NodeRecord),
-    /// A member answers at another address.
     SetAddress(NodeRecord),
-    /// A learner that is no member of the cluster any more goes.
+    /// Removes a learner that has left the cluster.
     RemoveLearner(NodeId),
 }
 
 /// The effective Raft membership.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct RaftMembers {
-    /// One set of voters, or two while it is joint.
+    /// One set of voters, or two in a joint configuration.
     pub voters: Vec<BTreeSet<NodeId>>,
-    /// All its nodes, with the addresses at which they are reached.
+    /// All voters and learners, with their addresses.
     pub addresses: BTreeMap<NodeId, SocketAddr>,
 }
 
-/// What the leader knows when it decides.
+/// The leader's inputs for planning.
 #[derive(Clone, Copy, Debug)]
 pub struct MembershipInput<'a> {
     /// The leader itself.
     pub me: NodeId,
-    /// The cluster's members.
     pub nodes: &'a BTreeMap<NodeName, NodeRecord>,
-    /// Those whose gossip is heard.
+    /// Members that gossip considers reachable.
     pub live: &'a BTreeSet<NodeName>,
-    /// For how long the others have been silent, as far as the leader knows since it began to lead.
+    /// Downtime of the other members, counted from this leader's election.
     pub silent_for: &'a BTreeMap<NodeName, Duration>,
-    /// Those that were dead and have not been back for long.
+    /// Members that recently returned from being dead.
     pub lately_back: &'a BTreeSet<NodeName>,
-    /// Nodes whose log is nearly the leader's.
+    /// Nodes whose log is close to the leader's.
     pub caught_up: &'a BTreeSet<NodeId>,
-    /// Nodes that acknowledged this leader a moment ago, whether gossip hears them or not.
+    /// Nodes that recently acknowledged this leader in Raft, regardless of gossip.
     pub acking: &'a BTreeSet<NodeId>,
-    /// Nodes that have the membership's own entry in their log: they know of it.
+    /// Nodes that have stored the membership entry.
     pub told: &'a BTreeSet<NodeId>,
     /// The effective membership.
     pub members: &'a RaftMembers,
-    /// Its entry is committed.
+    /// The membership entry is committed.
     pub settled: bool,
-    /// An entry of the leader's own term is committed (docs/lease.md, "The ghost": nothing is built upon a membership of a former term).
+    /// An entry of the leader's own term is committed. Until then the membership may be from an
+    /// earlier term and must not be built on (see docs/internals/lease.md).
     pub own_term_committed: bool,
-    /// Time since the leader saw the last membership entry committed, or since its leadership began, whichever is later.
+    /// Time since the last membership commit or this leader's election, whichever is later.
     pub quiet_for: Duration,
-    /// Time since this node saw the last membership entry committed, whoever led: a new leader does not count anew.
+    /// Time since this node saw the last membership commit, under any leader.
     pub settled_for: Duration,
-    /// `2·ttl_max` of docs/lease.md, "Changes of the voters": how long voters stay before the next change of voters.
+    /// Minimum time between voter changes: twice the lease duration (see docs/internals/lease.md).
     pub spacing: Duration,
 }
 
-/// The next step, if there is one to take now.
+/// Returns the step to take now, if any.
 pub fn next_change(input: &MembershipInput) -> Option<MembershipChange> {
     if !input.settled || !input.own_term_committed {
         return None;
     }
     match input.members.voters.as_slice() {
         [] => None,
-        // The joint membership's own change was spaced; completing it moves to a set that counts already.
+        // No spacing is needed: the new set already counts in the joint configuration.
         [_, _, ..] => Some(MembershipChange::Complete),
         [voters] => {
             let voters_may_change = input.quiet_for >= input.spacing;
@@ -108,16 +107,16 @@ fn change_of_voters(input: &MembershipInput, voters: &BTreeSet<NodeId>) -> Optio
     })
 }
 
-/// Where the voters, all of them members, should go from here.
+/// The best move from `voters`, all of which must be members.
 pub(super) fn wanted_move(input: &MembershipInput, voters: &BTreeSet<NodeId>, calm: bool) -> Option<selection::Move> {
     let (voting, others) = electorate(input, voters);
     let (voting, others): (Vec<_>, Vec<_>) = (voting.iter().collect(), others.iter().collect());
     selection::next_move(&voting, &others, calm)
 }
 
-/// A voter that left, or whose node came back with an empty disk and a new number, is removed as soon as the rest can decide. Whether it still
-/// answers is not checked: if it is needed and does not answer, nothing can be decided anyhow. Others that left and wait for the same do decide.
-/// The dead are removed first and the leader last, so that as many as possible can decide for as long as they are needed.
+/// Removes a voter that has left or was replaced under a new ID, as soon as the rest have a
+/// majority. Other departed voters that still respond count towards it. Dead ones go first and the
+/// leader last, to keep as many usable votes as possible.
 fn remove_gone(input: &MembershipInput, voters: &BTreeSet<NodeId>) -> Option<MembershipChange> {
     let (staying, _) = electorate(input, voters);
     let able = staying.iter().filter(|voter| voter.able).count();
@@ -129,11 +128,11 @@ fn remove_gone(input: &MembershipInput, voters: &BTreeSet<NodeId>) -> Option<Mem
     gone.into_iter().find(can_go).map(MembershipChange::RemoveVoter)
 }
 
-/// The rest cannot decide without those that left: another member votes before they go.
+/// Promotes a member when the rest have no majority without the departed voters.
 fn stand_in_for_gone(input: &MembershipInput, voters: &BTreeSet<NodeId>) -> Option<MembershipChange> {
     let (staying, others) = electorate(input, voters);
     let (staying, others): (Vec<_>, Vec<_>) = (staying.iter().collect(), others.iter().collect());
-    // A leader that leaves still counts; of other such nodes this is not known.
+    // A departing leader still counts; other departed voters may not respond.
     let me = usize::from(record(input, input.me).is_none() && voters.contains(&input.me));
     let able = staying.iter().filter(|voter| voter.able).count() + me;
     let wanted = staying.len() < wanted_voters(input);
@@ -141,14 +140,15 @@ fn stand_in_for_gone(input: &MembershipInput, voters: &BTreeSet<NodeId>) -> Opti
     (wanted && reachable).then(|| best_addition(&staying, &others)).flatten().map(MembershipChange::Promote)
 }
 
-/// Whether a voter that is no member any more still does its part.
+/// True if a departed voter still takes part in Raft.
 fn decides_still(input: &MembershipInput, id: NodeId) -> bool {
     id == input.me || (input.caught_up.contains(&id) && input.acking.contains(&id))
 }
 
-/// Members that vote, and those that do not.
+/// Splits the members into voters and non-voters.
 fn electorate<'a>(input: &MembershipInput<'a>, voters: &BTreeSet<NodeId>) -> (Vec<VoterCandidate<'a>>, Vec<VoterCandidate<'a>>) {
-    // Members do not gossip any more with a leader that is no member.
+    // Members stop gossiping with a leader that has left, so it must use Raft acknowledgements
+    // instead.
     let is_deaf = record(input, input.me).is_none();
     input.nodes.values().map(|record| elector(input, record, is_deaf)).partition(|elector| voters.contains(&elector.id))
 }
@@ -157,7 +157,8 @@ fn elector<'a>(input: &MembershipInput<'a>, record: &'a NodeRecord, is_deaf: boo
     let is_me = record.id == input.me;
     let follows = input.members.addresses.contains_key(&record.id) && input.caught_up.contains(&record.id);
     let is_heard = if is_deaf { input.acking.contains(&record.id) } else { input.live.contains(&record.name) };
-    // A director or witness gets its vote back as soon as it returns, so one that flaps keeps it longer.
+    // A director or witness regains its vote as soon as it returns, so a flapping one keeps it
+    // longer.
     let is_awaited = precedence(record) > Precedence::RealServer && input.lately_back.contains(&record.name);
     VoterCandidate {
         id: record.id,
@@ -170,7 +171,7 @@ fn elector<'a>(input: &MembershipInput<'a>, record: &'a NodeRecord, is_deaf: boo
     }
 }
 
-/// Whether a node votes before others, by its roles. A real server that is also a witness is one that stays.
+/// A node's priority as a voter, by its highest role.
 pub fn precedence(record: &NodeRecord) -> Precedence {
     if record.roles.has(Role::Director) {
         Precedence::Director
@@ -181,7 +182,7 @@ pub fn precedence(record: &NodeRecord) -> Precedence {
     }
 }
 
-/// How many of these members should vote.
+/// The target number of voters.
 pub(super) fn wanted_voters(input: &MembershipInput) -> usize {
     voter_limit(input.nodes.len(), input.nodes.values().filter(|node| precedence(node) > Precedence::RealServer).count())
 }
@@ -190,8 +191,8 @@ fn change_of_learners(input: &MembershipInput, voters: &BTreeSet<NodeId>) -> Opt
     let addresses = &input.members.addresses;
     let moved = input.nodes.values().find(|record| addresses.get(&record.id).is_some_and(|addr| *addr != record.addr));
     let missing = || input.nodes.values().filter(|record| !addresses.contains_key(&record.id)).min_by_key(|record| record.id);
-    // A node that waits to hear that it votes no more is told for as long as it is a learner.
-    // Learners do not matter to leases, so no more than that is waited for; leaders may come and go meanwhile.
+    // A departed node learns of its demotion only while it is a learner. Learners do not affect
+    // leases, so this timer runs across leader changes.
     let has_heard =
         |id: &NodeId| input.settled_for >= if input.told.contains(id) { input.spacing } else { TELL.max(input.spacing) };
     let gone = || addresses.keys().find(|id| !voters.contains(id) && record(input, **id).is_none() && has_heard(id));

@@ -1,94 +1,88 @@
-//! Voter selection: what makes one set of voters better than another, and the move to make from the present one. Pure.
+//! Scores sets of voters and picks the next move.
 //!
-//! A move goes from one odd set to another that is strictly better; what happens in between (an even set) goes on to the best odd set next
-//! to it, which is the one aimed at or a better one. So, while nobody dies or comes back, moves end, and no two nodes ever swap for ever.
-//! Sets that are as good as the present one are not moved to: a new node disturbs nobody unless it makes the voters better.
+//! A move goes from one odd set to a strictly better one. An even set in between continues to the
+//! best neighbouring odd set, which is the target or better. So while liveness is unchanged, moves
+//! terminate and no two nodes swap forever. Equally good sets are not moved to, so a new node
+//! causes a change only if it improves the voters.
 
 use crate::model::{NodeId, ZoneName};
 use std::{cmp::Reverse, collections::BTreeMap};
 
-/// Five survive two failures at once. Seven would survive one more, and make every commit and every lease renewal wait for one more.
+/// Five tolerate two failures. Seven would tolerate one more, but every commit and lease renewal
+/// would wait for another vote.
 pub const MAX_VOTERS: usize = 5;
 
-/// What fails together. A node without a zone is one of its own.
+/// A failure domain. A node without a zone is its own.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Zone<'a> {
-    /// As configured.
     Named(&'a ZoneName),
-    /// This node alone.
     Own(NodeId),
 }
 
-/// Who is to vote before others. A real server's load is the clients', and its loss is what the cluster is there for; so it votes where others are lacking.
+/// Priority as a voter, lowest first. Real servers carry client load and are expected to fail, so
+/// they vote only when other nodes are lacking.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Precedence {
-    /// Neither of the others.
     RealServer,
-    /// It is there to vote.
     Witness,
-    /// It holds VIPs.
     Director,
 }
 
-/// A member with the properties that decide whether it should vote.
+/// A member with the properties that matter for voter selection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct VoterCandidate<'a> {
-    /// Its number.
     pub id: NodeId,
-    /// It is the leader itself.
+    /// It is the leader.
     pub is_me: bool,
-    /// Directors come first.
     pub precedence: Precedence,
-    /// What fails together with it.
     pub zone: Zone<'a>,
-    /// It has not been silent for so long that it counts as dead.
+    /// It does not count as dead yet.
     pub present: bool,
-    /// It is heard and its log is nearly the leader's: it can be counted upon now.
+    /// It is reachable and caught up, so its vote is usable now.
     pub able: bool,
-    /// It was dead lately: no voter is displaced for it.
+    /// It is not on probation. No voter is displaced for a node that is.
     pub steady: bool,
 }
 
-/// The quality of a set of voters. Greater is better; earlier fields count first.
+/// The score of a voter set. Greater is better; earlier fields take priority.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Worth {
-    /// How many real servers a majority needs beside the directors and witnesses; see [`Policy`].
+    /// Real servers needed for a majority, beyond directors and witnesses; see [`Policy`].
     servers_needed: Reverse<usize>,
-    /// A majority is left whichever zone fails.
+    /// A majority survives the loss of any zone.
     survives_a_zone: bool,
-    /// How many of those that are present may fail.
+    /// Further failures tolerated.
     spare: isize,
-    /// Of two that survive as much, the one in which dead voters may come back.
+    /// At equal tolerance the larger set wins, because its dead voters may return.
     size: usize,
-    /// By how many voters a zone is too large to be survived.
+    /// The number of voters by which the largest zone exceeds what can be lost.
     crowd: Reverse<usize>,
-    /// Directors that are present.
+    /// Directors that are not dead.
     directors: usize,
-    /// Witnesses that are present.
+    /// Witnesses that are not dead.
     witnesses: usize,
 }
 
-/// The nodes that lose their votes, and the nodes that get one.
+/// The nodes to demote and to promote.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Move {
-    /// In the order in which they go.
+    /// Demotions, in order.
     pub out: Vec<NodeId>,
-    /// In the order in which they come.
+    /// Promotions, in order.
     pub into: Vec<NodeId>,
-    /// A swap takes the vote away first, since the larger set in between would need a real server.
+    /// Demote first, because the larger intermediate set would depend on a real server.
     pub removes_first: bool,
 }
 
-/// What the members' roles demand of the voters.
+/// Constraints on the voters that follow from the members' roles.
 ///
-/// From two directors or witnesses up, these must be a majority by themselves, so that an autoscaler
-/// can end any number of real servers. That limits the number of voters: three beside two of them.
+/// Two or more directors or witnesses must form a majority by themselves, so that an autoscaler can
+/// terminate any number of real servers. This limits the voters: two of them allow three.
 #[derive(Clone, Copy, Debug)]
 struct Policy {
-    /// The most voters.
     most: usize,
-    /// Directors and witnesses are to be a majority. While one of them is dead that promises nothing,
-    /// and the set that survives the most failures is better.
+    /// Directors and witnesses must form a majority. While one of them is dead that guarantees
+    /// nothing, and the most failure-tolerant set is preferred.
     spares_servers: bool,
 }
 
@@ -106,7 +100,7 @@ impl Policy {
 }
 
 impl Move {
-    /// The next single step: whether a node gets a vote, and which. A swap adds first, as long as that does not make more than [`MAX_VOTERS`].
+    /// The next single step. A swap promotes first, unless that would exceed [`MAX_VOTERS`].
     pub fn first(&self, voters: usize) -> Option<VoterChange> {
         let add = self.into.first().map(|id| VoterChange::Add(*id));
         let remove = self.out.first().map(|id| VoterChange::Remove(*id));
@@ -114,34 +108,33 @@ impl Move {
     }
 }
 
-/// One voter more or less.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum VoterChange {
-    /// It votes from now on.
     Add(NodeId),
-    /// It votes no more.
     Remove(NodeId),
 }
 
-/// The greatest odd number of voters that so many members have.
+/// The largest odd number of voters for this many members.
 pub fn most_voters(members: usize) -> usize {
     let most = members.min(MAX_VOTERS);
     if most.is_multiple_of(2) { most.saturating_sub(1) } else { most }
 }
 
-/// The number of voters among so many members, of which `core` are directors or witnesses.
+/// The target number of voters, where `core` members are directors or witnesses.
 pub fn voter_limit(members: usize, core: usize) -> usize {
     if core >= 2 { most_voters(members).min(2 * core - 1) } else { most_voters(members) }
 }
 
-/// Whether a majority of these can be counted upon now.
+/// True if a majority of these voters is usable now.
 pub fn decides(voters: &[&VoterCandidate<'_>]) -> bool {
     voters.iter().filter(|voter| voter.able).count() * 2 > voters.len()
 }
 
-/// The move to make. `calm`: the membership has rested for a while, so that living voters may be displaced for the better.
+/// Picks the next move. The flag says that the membership has been stable, so live voters may be
+/// displaced.
 ///
-/// Every set on the way can decide with those that can be counted upon now, and so can the present one: the joint quorums in between are reached.
+/// The current set and every intermediate one have a usable majority, so each joint quorum can be
+/// reached.
 pub fn next_move(voters: &[&VoterCandidate<'_>], others: &[&VoterCandidate<'_>], calm: bool) -> Option<Move> {
     if !decides(voters) {
         return None;
@@ -152,7 +145,8 @@ pub fn next_move(voters: &[&VoterCandidate<'_>], others: &[&VoterCandidate<'_>],
     let moves = if voters.len() % 2 == 1 {
         let moves = odd_moves(voters, &candidates, least, policy);
         let now = Worth::of(voters, policy);
-        // Until the voters can do without real servers, one scale-in could cost the quorum for good.
+        // Urgent, because until the quorum is independent of real servers, one scale-in could lose
+        // it permanently.
         let is_urgent = |plan: &PlannedMove<'_, '_>| plan.set.worth.servers_needed > now.servers_needed;
         moves.into_iter().filter(|plan| is_urgent(plan) || (plan.set.worth > now && is_due(plan, voters, least, calm))).collect()
     } else {
@@ -162,15 +156,15 @@ pub fn next_move(voters: &[&VoterCandidate<'_>], others: &[&VoterCandidate<'_>],
     reachable.max_by_key(|plan| (plan.set.clone(), plan.manner())).map(|plan| plan.to_move())
 }
 
-/// The best of `others` to add when voters that left cannot be taken away yet.
+/// The best of `others` to promote while departed voters cannot be removed yet.
 pub fn best_addition(voters: &[&VoterCandidate<'_>], others: &[&VoterCandidate<'_>]) -> Option<NodeId> {
     let (candidates, policy) = (representatives(others), Policy::of(voters, others));
     let plans = candidates.iter().map(|new| PlannedMove::new(voters, &[], &[new], policy));
     plans.max_by_key(|plan| (plan.set.clone(), plan.manner())).map(|plan| plan.into[0].id)
 }
 
-/// Living voters are displaced only in calm times, while no voter is silent, and not for a node that was dead lately; the cluster is not enlarged
-/// for such a node either.
+/// Live voters are displaced only when the membership is stable and no voter is unreachable. A node
+/// on probation neither displaces a voter nor enlarges the set.
 fn is_due(plan: &PlannedMove<'_, '_>, voters: &[&VoterCandidate<'_>], least: usize, calm: bool) -> bool {
     let displaces = plan.out.iter().any(|voter| voter.present);
     let grows = plan.into.len() > plan.out.len() && voters.len() >= least;
@@ -179,8 +173,9 @@ fn is_due(plan: &PlannedMove<'_, '_>, voters: &[&VoterCandidate<'_>], least: usi
     (!displaces || (calm && !undecided_fate())) && (steady || !(displaces || grows))
 }
 
-/// How a set is chosen among several. Which of two is better decides, except that a node that was dead lately is not preferred for what it
-/// is, or where. (The moves that only that decides are not made for such nodes at all, see [`is_due`], so moves still end.)
+/// Orders candidate sets by score, except that a node on probation is not preferred for its role or
+/// zone. Moves justified only by those are never made for such nodes (see [`is_due`]), so moves
+/// still terminate.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 struct Rank {
     survives: (Reverse<usize>, bool, isize, usize),
@@ -189,7 +184,7 @@ struct Rank {
     spread: Reverse<usize>,
 }
 
-/// A move with the set it leads to.
+/// A move and the rank of the resulting set.
 struct PlannedMove<'p, 'a> {
     out: Vec<&'p VoterCandidate<'a>>,
     into: Vec<&'p VoterCandidate<'a>>,
@@ -214,14 +209,16 @@ impl<'p, 'a> PlannedMove<'p, 'a> {
             worth,
             spread: Reverse(zones(&set).map(|count| count * count).sum()),
         };
-        // The dead go first, so that the even set on the way is the best there is; then the youngest. Who comes: directors first, then witnesses, of each the eldest.
+        // Demote the dead first, for the best intermediate set, then the newest. Promote directors,
+        // then witnesses, oldest first.
         let (mut out, mut into) = (out.to_vec(), into.to_vec());
         out.sort_by_key(|voter| (voter.present, voter.able, Reverse(voter.id)));
         into.sort_by_key(|new| (Reverse(new.precedence), new.id));
         Self { out, into, set, removes_first }
     }
 
-    /// Of moves to sets that are equally good: take the vote from silent ones, not from the leader, from the youngest; give it to the eldest.
+    /// Tie-breaker: prefer demoting unreachable voters, not the leader, and the newest; prefer
+    /// promoting the oldest.
     fn manner(&self) -> impl Ord + use<> {
         let silent = self.out.iter().filter(|voter| !voter.able).count();
         let spares_me = !self.out.iter().any(|voter| voter.is_me);
@@ -230,7 +227,8 @@ impl<'p, 'a> PlannedMove<'p, 'a> {
         (silent, spares_me, out, Reverse(into))
     }
 
-    /// Each set on the way can decide, and can do without real servers if the present one can.
+    /// True if every intermediate set has a usable majority and stays independent of real servers
+    /// if the current one is.
     fn is_reachable(&self, voters: &[&'p VoterCandidate<'a>], policy: Policy) -> bool {
         let was_safe = policy.servers_needed(voters) == 0;
         let (mut out, mut into) = (self.out.as_slice(), self.into.as_slice());
@@ -261,7 +259,7 @@ impl<'p, 'a> PlannedMove<'p, 'a> {
     }
 }
 
-/// From an odd set: two more, two less, or another one instead.
+/// Moves from an odd set: add two, remove two, or swap one.
 fn odd_moves<'p, 'a>(
     voters: &[&'p VoterCandidate<'a>],
     candidates: &[&'p VoterCandidate<'a>],
@@ -275,7 +273,7 @@ fn odd_moves<'p, 'a>(
     if voters.len() >= least + 2 {
         plans.extend(pairs(voters).map(|pair| PlannedMove::new(voters, &pair, &[], policy)));
     }
-    // The only voter keeps its vote: a swap would pass through a set in which both must live.
+    // A sole voter keeps its vote, because a swap passes through a set that needs both nodes.
     if voters.len() >= 3 {
         plans.extend(
             voters.iter().flat_map(|old| candidates.iter().map(|new| PlannedMove::new(voters, &[*old], &[*new], policy))),
@@ -284,7 +282,8 @@ fn odd_moves<'p, 'a>(
     plans
 }
 
-/// From an even set, which survives no more than the odd one below it: one more or one less.
+/// Moves from an even set, which tolerates no more failures than the next smaller one: add or
+/// remove one.
 fn even_moves<'p, 'a>(
     voters: &[&'p VoterCandidate<'a>],
     candidates: &[&'p VoterCandidate<'a>],
@@ -314,7 +313,8 @@ fn changed<'p, 'a>(
     voters.iter().filter(stays).chain(into).copied().collect()
 }
 
-/// Of the candidates that differ in nothing that matters, the two eldest: a thousand candidates make a handful of moves.
+/// Keeps the two oldest of each class of equivalent candidates, so a thousand candidates yield only
+/// a few moves.
 fn representatives<'p, 'a>(others: &[&'p VoterCandidate<'a>]) -> Vec<&'p VoterCandidate<'a>> {
     let mut kinds: BTreeMap<_, Vec<&VoterCandidate<'_>>> = BTreeMap::new();
     let mut able: Vec<_> = others.iter().copied().filter(|other| other.able).collect();
@@ -332,7 +332,7 @@ fn representatives<'p, 'a>(others: &[&'p VoterCandidate<'a>]) -> Vec<&'p VoterCa
     kinds.into_values().flatten().collect()
 }
 
-/// How many voters each zone has.
+/// The number of voters in each zone.
 fn zones(voters: &[&VoterCandidate<'_>]) -> impl Iterator<Item = usize> {
     let mut counts: BTreeMap<Zone<'_>, usize> = BTreeMap::new();
     for voter in voters {

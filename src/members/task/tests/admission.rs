@@ -1,4 +1,4 @@
-//! Who is let in, who is not, and that it is told why.
+//! Tests of admission and its error messages.
 
 use super::*;
 use crate::{
@@ -29,7 +29,7 @@ impl Cluster {
         self.node().published().borrow().state.security.authorities.issuing.unwrap()
     }
 
-    /// A token for real servers.
+    /// Creates a token for real servers.
     async fn token(&self, uses_left: u32, lives_s: u64) -> JoinToken {
         let token = JoinToken::make(self.authority());
         self.make_token(token.id(), token.public(), uses_left, lives_s).await;
@@ -53,13 +53,13 @@ fn real_server() -> Roles {
     Roles::new([Role::RealServer]).unwrap()
 }
 
-/// A real server with this token.
+/// Join settings for a real server.
 fn server(member: &Member, token: Option<&JoinToken>) -> JoinSettings {
     JoinSettings { roles: real_server(), ..member.settings(token) }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn tokens_let_in_whom_they_are_for_as_often_and_as_long_as_they_are_for() {
+async fn tokens_are_limited_by_role_uses_and_time() {
     let cluster = Cluster::of(1).await;
     let node = Member::new("r1");
 
@@ -75,7 +75,7 @@ async fn tokens_let_in_whom_they_are_for_as_often_and_as_long_as_they_are_for() 
     let unknown = JoinToken::make(cluster.authority());
     let refused = security(cluster.join_with(server(&node, Some(&unknown))).await.unwrap_err());
     assert_eq!(refused, SecurityRefusal::NoSuchToken(unknown.id()));
-    // One that knows a token's name, but not the token.
+    // An attacker who knows a token's ID but not its secret.
     let forged = JoinToken::make(cluster.authority());
     cluster.make_token(forged.id(), PublicKey([7; 32]), 1, 3600).await;
     let refused = refusal(cluster.join_with(server(&node, Some(&forged))).await.unwrap_err());
@@ -92,7 +92,7 @@ async fn tokens_let_in_whom_they_are_for_as_often_and_as_long_as_they_are_for() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_token_lasts_by_the_clock_of_the_leader_whatever_its_makers_says() {
+async fn token_expiry_uses_the_leaders_clock() {
     let cluster = Cluster::of(2).await;
     let now = crate::clock::Clock::unix_now(&crate::clock::BootClock).as_secs();
     let old = cluster.token(1, 3600).await;
@@ -105,18 +105,18 @@ async fn a_token_lasts_by_the_clock_of_the_leader_whatever_its_makers_says() {
         let tokens = cluster.node().published().borrow().state.security.tokens.clone();
         let lasts = tokens[&secret.id()].expires_unix_s;
         assert!((now + 3600..now + 3600 + 2 * PATIENCE.as_secs()).contains(&lasts), "{lasts} is not in an hour from {now}");
-        assert!(tokens.contains_key(&old.id()), "others' tokens stay");
+        assert!(tokens.contains_key(&old.id()), "other tokens are kept");
     }
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_token_of_another_cluster_does_not_even_let_the_node_ask() {
+async fn other_clusters_token_fails_the_handshake() {
     let (cluster, other) = (Cluster::of(1).await, Cluster::of(1).await);
     let node = Member::new("r1");
     let error = cluster.join_with(server(&node, Some(&other.token))).await.unwrap_err();
     assert!(matches!(error, JoinError::Untrusted { with_token: true, .. }), "{error}");
-    assert!(error.to_string().contains("is not in the cluster that the join token was made for"), "{error}");
+    assert!(error.to_string().contains("is not in the cluster that issued the join token"), "{error}");
     let theirs = &other.members[0];
     let refused = refusal(cluster.join_with(theirs.settings(Some(&cluster.token))).await.unwrap_err());
     assert!(matches!(refused, JoinRefusal::OtherCluster { .. }), "{refused}");
@@ -128,7 +128,7 @@ async fn a_token_of_another_cluster_does_not_even_let_the_node_ask() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_join_that_cannot_be_says_why() {
+async fn failed_join_reports_the_reason() {
     let cluster = Cluster::of(2).await;
     let token = Some(&cluster.token);
     let newcomer = Member::new("n3");
@@ -155,7 +155,7 @@ async fn a_join_that_cannot_be_says_why() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn of_two_that_claim_one_name_at_once_the_second_is_refused() {
+async fn concurrent_joins_with_one_name_admit_one() {
     let cluster = Cluster::of(1).await;
     let (one, two) = (Member::new("r1"), Member::new("r1"));
     let (first, second) = tokio::join!(cluster.join(&one), cluster.join(&two));
@@ -169,14 +169,14 @@ async fn of_two_that_claim_one_name_at_once_the_second_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_comes_back_with_its_disk_needs_no_token_and_keeps_its_number() {
+async fn returning_node_keeps_its_id_without_token() {
     let mut cluster = Cluster::of(3).await;
     cluster.votes(&[1, 2, 3]).await;
     let before = NodeIdentity::load(cluster.members[2].dir.path()).unwrap().unwrap();
     cluster.members[2].crash().await;
     let name = cluster.members[2].name.clone();
 
-    // While it still counts as living at its old address, who asks from another one is the second of that name.
+    // While it counts as live at its old address, a request from another address is a duplicate.
     cluster.members[2].addr = address();
     let refused = refusal(cluster.join_with(cluster.members[2].settings(None)).await.unwrap_err());
     assert!(matches!(refused, JoinRefusal::NameTaken { .. }), "{refused}");
@@ -184,7 +184,7 @@ async fn who_comes_back_with_its_disk_needs_no_token_and_keeps_its_number() {
 
     let more = JoinSettings { roles: Roles::new(Role::ALL).unwrap(), ..cluster.members[2].settings(None) };
     let refused = refusal(cluster.join_with(more).await.unwrap_err());
-    assert!(refused.to_string().contains("lvs-agent node rename-roles n3 --roles director,real-server,witness"), "{refused}");
+    assert!(refused.to_string().contains("lvs-agent node set-roles n3 --roles director,real-server,witness"), "{refused}");
     let identity = cluster.join_with(cluster.members[2].settings(None)).await.unwrap();
     assert_eq!(identity.node_id, before.node_id);
     let live = cluster.live.clone();
@@ -192,7 +192,7 @@ async fn who_comes_back_with_its_disk_needs_no_token_and_keeps_its_number() {
     cluster.votes(&[1, 2, 3]).await;
     assert_eq!(cluster.record("n3").unwrap().addr, cluster.members[2].addr);
 
-    // Its log without its key is somebody's copy.
+    // A log without its key is a copy.
     cluster.members[2].crash().await;
     std::fs::remove_file(cluster.members[2].dir.path().join("node.key")).unwrap();
     let refused = refusal(cluster.join(&cluster.members[2]).await.unwrap_err());
@@ -201,7 +201,7 @@ async fn who_comes_back_with_its_disk_needs_no_token_and_keeps_its_number() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_join_that_got_no_certificate_goes_on_with_the_same_token() {
+async fn join_resumes_after_certificate_failure() {
     let mut cluster = Cluster::of(1).await;
     let live = cluster.live.clone();
     let key = std::fs::read_dir(cluster.members[0].dir.path()).unwrap();

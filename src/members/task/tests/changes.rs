@@ -1,13 +1,13 @@
-//! What a change that is made says, and that who was asked for it shows it.
+//! Tests of proposal results and read-your-writes.
 
 use super::*;
 use tokio::time::Instant;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_change_shows_on_the_node_that_was_asked_for_it_when_it_is_answered() {
+async fn change_is_visible_on_the_proposing_node() {
     let cluster = Cluster::of(4).await;
     cluster.votes(&[1, 2, 3]).await;
-    // Of voters and of the one that does not vote, whoever leads.
+    // Covers the leader, followers and the learner.
     for n in 0..24_u64 {
         let node = cluster.members[usize::try_from(n).unwrap() % 4].node();
         let made = node.propose_and_see(apply(n, u8::try_from(n).unwrap() + 1), PATIENCE).await.unwrap();
@@ -19,7 +19,7 @@ async fn a_change_shows_on_the_node_that_was_asked_for_it_when_it_is_answered() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rules_that_are_there_already_are_no_change_whatever_others_do() {
+async fn identical_configuration_is_not_a_change() {
     let cluster = Cluster::of(3).await;
     cluster.votes(&[1, 2, 3]).await;
     let node = cluster.follower().await.node();
@@ -31,7 +31,7 @@ async fn rules_that_are_there_already_are_no_change_whatever_others_do() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_is_behind_says_that_the_change_is_made_but_not_here() {
+async fn lagging_node_reports_committed_but_not_applied() {
     let cluster = Cluster::of(1).await;
     let node = cluster.members[0].node();
     let made = node.propose_and_see(apply(0, 1), PATIENCE).await.unwrap();

@@ -1,9 +1,9 @@
-//! A member whose disk fails: it says so, stops, and disturbs nobody.
+//! Tests of a member with a failing disk.
 
 use super::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_with_a_damaged_log_refuses_to_start_and_disturbs_nobody() {
+async fn damaged_log_prevents_start_of_that_node_only() {
     let mut cluster = Cluster::of(3).await;
     cluster.votes(&[1, 2, 3]).await;
     cluster.members[2].crash().await;
@@ -21,7 +21,7 @@ async fn a_node_with_a_damaged_log_refuses_to_start_and_disturbs_nobody() {
     assert!(matches!(error, MemberStartError::Raft(RaftStartError::Store(StoreError::Missing { .. }))), "{error}");
     cluster.members[0].node().propose(apply(0, 1), PATIENCE).await.unwrap();
 
-    // What it says to do works.
+    // Follow the advice in the error message.
     std::fs::remove_dir_all(cluster.members[2].dir.path()).unwrap();
     cluster.is_silent(&cluster.members[2].name).await;
     cluster.join(&cluster.members[2]).await.unwrap();
@@ -31,11 +31,11 @@ async fn a_node_with_a_damaged_log_refuses_to_start_and_disturbs_nobody() {
     cluster.stop().await;
 }
 
-/// A small file system of its own over a member's data directory.
+/// A small tmpfs mounted over a member's data directory.
 struct SmallDisk<'a>(&'a Path);
 
 impl<'a> SmallDisk<'a> {
-    /// `None`: this test may not mount anything here.
+    /// Returns `None` without permission to mount.
     fn over(dir: &'a Path) -> Option<Self> {
         let flags = rustix::mount::MountFlags::empty();
         rustix::mount::mount("tmpfs", dir, "tmpfs", flags, Some(c"size=8m")).ok().map(|()| Self(dir))
@@ -48,9 +48,9 @@ impl Drop for SmallDisk<'_> {
     }
 }
 
-/// Needs the right to mount; without it, the disk's own test with a simulated full disk has to do.
+/// Skipped without permission to mount; the log file's own test simulates a full disk.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_with_a_full_disk_stops_and_goes_on_when_there_is_room() {
+async fn full_disk_stops_node_until_space_is_freed() {
     let scratch = Scratch::new();
     let Some(_disk) = SmallDisk::over(scratch.path()) else { return };
     let mut cluster = Cluster::of(2).await;
@@ -75,7 +75,7 @@ async fn a_node_with_a_full_disk_stops_and_goes_on_when_there_is_room() {
         loop {
             tokio::select! {
                 fault = &mut failed => break fault,
-                // The cluster decides all the while.
+                // The cluster keeps committing meanwhile.
                 done = cluster.members[0].node().propose(Command::Verdicts(long.clone()), PATIENCE) => { done.unwrap(); }
             }
         }
@@ -83,7 +83,7 @@ async fn a_node_with_a_full_disk_stops_and_goes_on_when_there_is_room() {
     assert!(fault.to_string().contains("raft.redb (the disk is full"), "{fault}");
     cluster.members[2].crash().await;
     let live = cluster.live.clone();
-    // As the guard does, again and again: it may not start, it must not lose anything.
+    // Restart as the guard would. It may fail, but must not lose data.
     let _ = cluster.members[2].try_start(&live).await;
     if cluster.members[2].node.is_some() {
         cluster.members[2].crash().await;
@@ -96,7 +96,7 @@ async fn a_node_with_a_full_disk_stops_and_goes_on_when_there_is_room() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_task_that_ends_by_itself_is_a_fault_that_names_it_and_one_that_is_told_to_is_none() {
+async fn panicking_task_is_a_fault_but_shutdown_is_not() {
     let cluster = Cluster::of(2).await;
     let [hit, told] = [0, 1].map(|member| cluster.members[member].node().clone());
     hit.tasks().spawn::<()>("raft duties", &CancellationToken::new(), async { panic!("no such member") });

@@ -1,4 +1,4 @@
-//! A cluster of certificates that somebody else's CA has signed: they name no number, and are good until they end.
+//! Tests with an external CA, whose certificates have no node ID and stay valid after removal.
 
 use super::{
     strangers::{ask, hello_refusal, vote_for},
@@ -37,7 +37,7 @@ impl Pki {
         Self { issuer: Issuer::new(params, key), certificate }
     }
 
-    /// A node with a director's certificate.
+    /// A node with a director certificate.
     fn member(&self, name: &str) -> Member {
         let key = KeyPair::generate().unwrap();
         let mut params = named(name);
@@ -52,7 +52,7 @@ impl Pki {
         Member { external: Some(Credentials::new(Some(presented), trust).unwrap()), ..Member::new(name) }
     }
 
-    /// As [`Cluster::of`].
+    /// Builds a cluster of `count` nodes.
     async fn cluster(&self, count: usize) -> Cluster {
         let mut founder = self.member("n1");
         let live = watch::channel(BTreeSet::new()).0;
@@ -67,7 +67,7 @@ impl Pki {
 
     async fn joins(&self, cluster: &mut Cluster, name: &str) {
         let mut member = self.member(name);
-        // Only the leader sees a certificate; the others name it.
+        // Only the leader checks certificates; other seeds redirect to it.
         cluster.join_with(member.settings(None)).await.unwrap();
         member.try_start(&cluster.live).await.unwrap();
         cluster.members.push(member);
@@ -75,7 +75,7 @@ impl Pki {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_removed_node_is_out_with_a_good_certificate_until_it_is_allowed_back() {
+async fn removed_node_is_barred_until_allowed() {
     let pki = Pki::new();
     let mut cluster = pki.cluster(4).await;
     cluster.votes(&[1, 2, 3]).await;
@@ -86,10 +86,10 @@ async fn a_removed_node_is_out_with_a_good_certificate_until_it_is_allowed_back(
     let (id, far) = (removed.id(), NodeId(1_000_000_000));
     let of_nobody = removed.peers_as(far);
     let addr = cluster.members[0].addr;
-    // As long as it is a member, it may have been given another number since; that matters to nobody who leads or hears a leader.
+    // A member may have rejoined under a new ID, but nodes with a leader reject its Raft messages.
     for member in cluster.running() {
         let heard = ask(&of_nobody, member.addr, &vote_for(far.0)).await;
-        assert!(matches!(heard, Err(CallError::Failed { .. })), "{} hears it", member.name);
+        assert!(matches!(heard, Err(CallError::Failed { .. })), "{} accepted it", member.name);
     }
     cluster.members[0].node().propose(Command::NodeRemoved(removed.name.clone()), PATIENCE).await.unwrap();
     for member in cluster.running() {
@@ -107,7 +107,7 @@ async fn a_removed_node_is_out_with_a_good_certificate_until_it_is_allowed_back(
     assert_eq!(hello_refusal(ask(&of_nobody, addr, &vote_for(far.0)).await), barred, "on the same connection");
     assert_eq!(hello_refusal(ask(&removed.peers_as(far), addr, &vote_for(far.0)).await), barred);
 
-    // As `leave` does, and then `join`: with another key, and the same certificate.
+    // Simulate `leave` and `join`: a new key with the same certificate.
     std::fs::remove_dir_all(removed.dir.path()).unwrap();
     let refused = cluster.join_with(removed.settings(None)).await.unwrap_err();
     assert!(matches!(&refused, JoinError::Refused { refusal: JoinRefusal::Refused(CommandRefusal::Barred(_)), .. }), "{refused}");
@@ -122,11 +122,11 @@ async fn a_removed_node_is_out_with_a_good_certificate_until_it_is_allowed_back(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_certificate_of_no_member_is_not_heard_whatever_number_it_says() {
+async fn non_member_certificate_is_rejected_with_any_id() {
     let pki = Pki::new();
     let cluster = pki.cluster(1).await;
     let stranger = pki.member("x1");
-    // It has read somewhere which cluster that is.
+    // The attacker knows the cluster ID.
     let far = NodeId(1_000_000_000);
     let identity = NodeIdentity::load(cluster.members[0].dir.path()).unwrap().unwrap();
     identity.save(stranger.dir.path()).unwrap();
@@ -136,7 +136,7 @@ async fn a_certificate_of_no_member_is_not_heard_whatever_number_it_says() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_was_away_hears_of_a_new_member_from_one_that_it_knows() {
+async fn returning_node_needs_a_leader_it_knows() {
     let pki = Pki::new();
     let mut cluster = pki.cluster(3).await;
     cluster.votes(&[1, 2, 3]).await;
@@ -162,9 +162,9 @@ async fn who_was_away_hears_of_a_new_member_from_one_that_it_knows() {
     let mut state = cluster.members[2].node().state();
     let soon = Duration::from_secs(2);
     let heard = timeout(soon, state.wait_for(|state| state.revision == 1)).await.is_ok();
-    assert!(!heard || !new.is_leader_with_quorum(), "it does not know who n4 is");
+    assert!(!heard || !new.is_leader_with_quorum(), "it does not know n4");
 
-    // What its log says: agents of leaders that it does not know are restarted.
+    // Follow the logged advice: restart the leaders that it does not know.
     drop(new);
     for unknown in [3, 4] {
         cluster.members[unknown].stop().await;

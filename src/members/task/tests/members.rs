@@ -1,22 +1,23 @@
-//! Who becomes a member, who votes, who goes.
+//! Tests of joining, voting and leaving.
 
 use super::*;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn five_voters_come_one_at_a_time_and_no_sooner_than_the_spacing() {
+async fn voters_are_added_one_at_a_time_with_spacing() {
     let cluster = Cluster::of(6).await;
     cluster.votes(&[1, 2, 3, 4, 5]).await;
     assert_eq!(cluster.members[5].node().view().borrow().learners, BTreeSet::from([NodeId(6)]));
     let spacing = 2 * TimingProfile::Lan.ttl();
     for member in &cluster.members {
         let notes = member.notes.0.lock().unwrap();
-        // Those that this node itself proposed: the guard hears of them before they are committed, so the pause between them is at least the spacing.
+        // The guard learns this node's own proposals before they commit, so they are at least the
+        // spacing apart.
         let own: Vec<_> = notes.iter().filter(|(_, membership)| membership.id.leader == NodeId(1)).collect();
         for pair in own.windows(2) {
             let [(before_at, before), (after_at, after)] = pair else { unreachable!("windows of two") };
             let (old, new) = (before.voters.last().unwrap(), after.voters.last().unwrap());
             assert!(after.id > before.id);
-            // Who follows may be told the last of several, and between two terms others may have led.
+            // A follower may see only the last of several, and others may have led between terms.
             if member.name.as_str() != "n1" || before.id.term != after.id.term {
                 continue;
             }
@@ -31,14 +32,14 @@ async fn five_voters_come_one_at_a_time_and_no_sooner_than_the_spacing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_with_an_empty_disk_gets_a_new_number_and_votes_again() {
+async fn wiped_node_gets_new_id_and_votes_again() {
     let mut cluster = Cluster::of(3).await;
     cluster.votes(&[1, 2, 3]).await;
     cluster.members[1].node().propose(apply(0, 3), PATIENCE).await.unwrap();
     cluster.members[2].crash().await;
     std::fs::remove_dir_all(cluster.members[2].dir.path()).unwrap();
     let refused = cluster.join(&cluster.members[2]).await.unwrap_err();
-    assert!(refused.to_string().contains("is still heard"), "its key is another one: {refused}");
+    assert!(refused.to_string().contains("is still reachable"), "its key has changed: {refused}");
     cluster.is_silent(&cluster.members[2].name).await;
     let identity = cluster.join(&cluster.members[2]).await.unwrap();
     assert_eq!(identity.node_id, NodeId(4));
@@ -49,13 +50,13 @@ async fn a_node_with_an_empty_disk_gets_a_new_number_and_votes_again() {
     for member in cluster.running() {
         let mut view = member.node().view();
         let clean = timeout(PATIENCE, view.wait_for(|view| view.learners.is_empty())).await;
-        assert!(clean.is_ok(), "{}: the old number is still there: {:?}", member.name, member.node().view().borrow().clone());
+        assert!(clean.is_ok(), "{}: the old ID is still there: {:?}", member.name, member.node().view().borrow().clone());
     }
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_leaves_stops_voting_even_as_the_leader() {
+async fn leaving_leader_loses_its_vote() {
     let mut cluster = Cluster::of(4).await;
     cluster.votes(&[1, 2, 3]).await;
     let leader = cluster.leader().await;
@@ -67,7 +68,7 @@ async fn who_leaves_stops_voting_even_as_the_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_only_director_does_not_leave_others_behind() {
+async fn only_director_cannot_leave_others_behind() {
     let cluster = Cluster::of(1).await;
     let server = Member::new("r1");
     let roles = Roles::new([Role::RealServer]).unwrap();
@@ -75,7 +76,7 @@ async fn the_only_director_does_not_leave_others_behind() {
     let director = cluster.members[0].node();
     let refused = director.leave(PATIENCE).await.unwrap_err();
     assert!(matches!(&refused, ProposeError::Refused(CommandRefusal::OnlyDirector(name)) if name.as_str() == "n1"), "{refused}");
-    assert!(!director.is_leaving(), "should it be removed later, it says so");
+    assert!(!director.is_leaving(), "a later removal must be logged");
     director.propose(apply(0, 1), PATIENCE).await.unwrap();
     director.propose(Command::NodeLeft("r1".parse().unwrap()), PATIENCE).await.unwrap();
     director.propose(Command::NodeLeft("n1".parse().unwrap()), PATIENCE).await.unwrap();
@@ -83,7 +84,7 @@ async fn the_only_director_does_not_leave_others_behind() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_only_voter_hands_the_cluster_on_before_it_is_gone() {
+async fn sole_voter_hands_over_before_leaving() {
     let mut cluster = Cluster::of(2).await;
     cluster.votes(&[1]).await;
     cluster.members[0].node().leave(PATIENCE).await.unwrap();
@@ -94,7 +95,7 @@ async fn the_only_voter_hands_the_cluster_on_before_it_is_gone() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_only_voter_leaves_though_members_gossip_with_it_no_more() {
+async fn sole_voter_leaves_without_gossip() {
     let mut cluster = Cluster::of(2).await;
     cluster.votes(&[1]).await;
     let leaver = cluster.members[0].node();
@@ -111,7 +112,7 @@ async fn the_only_voter_leaves_though_members_gossip_with_it_no_more() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_majority_that_leaves_at_once_leaves_a_cluster_behind() {
+async fn majority_can_leave_at_once() {
     let mut cluster = Cluster::of(3).await;
     cluster.votes(&[1, 2, 3]).await;
     let (one, two) = (cluster.members[0].node(), cluster.members[1].node());
@@ -127,7 +128,7 @@ async fn a_majority_that_leaves_at_once_leaves_a_cluster_behind() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_was_away_hears_a_leader_that_joined_meanwhile() {
+async fn returning_node_accepts_a_newer_leader() {
     let mut cluster = Cluster::of(3).await;
     cluster.votes(&[1, 2, 3]).await;
     cluster.members[2].crash().await;

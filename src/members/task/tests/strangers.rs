@@ -1,4 +1,4 @@
-//! What those may ask who are no member, no member any more, or not the one they say.
+//! Tests of requests from non-members, former members and impostors.
 
 use super::*;
 use crate::{
@@ -14,7 +14,7 @@ use crate::{
 use openraft::raft::VoteRequest;
 
 impl Member {
-    /// Connections that say they are `id`'s, with this member's certificate.
+    /// A client that claims to be `id`, with this member's certificate.
     pub(super) fn peers_as(&self, id: NodeId) -> Peers {
         let identity = NodeIdentity::load(self.dir.path()).unwrap().unwrap();
         let (_, published) = watch::channel(Published::default());
@@ -38,11 +38,11 @@ pub(super) fn hello_refusal<A>(answer: Result<A, CallError>) -> HelloRefusal {
     match answer {
         Err(CallError::Refused { refusal, .. }) => refusal,
         Err(other) => panic!("{other}"),
-        Ok(_) => panic!("it was answered"),
+        Ok(_) => panic!("the request succeeded"),
     }
 }
 
-/// A cluster of one with a member that is a real server and runs.
+/// A single-director cluster with a running real server.
 async fn with_real_server() -> (Cluster, Member) {
     let cluster = Cluster::of(1).await;
     let mut server = Member::new("r1");
@@ -53,7 +53,7 @@ async fn with_real_server() -> (Cluster, Member) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_a_certificate_only_join_and_certify_are_heard() {
+async fn anonymous_client_may_only_join_and_certify() {
     let cluster = Cluster::of(1).await;
     let addr = cluster.members[0].addr;
     let trusted = files::trusted(cluster.members[0].dir.path()).unwrap();
@@ -68,12 +68,12 @@ async fn without_a_certificate_only_join_and_certify_are_heard() {
     assert!(matches!(answer, Err(JoinRefusal::Unreadable(_))));
     let csr = authority::request(&NodeKey::generate());
     let answer = ask(&peers, addr, &CertifyRequest { csr }).await.unwrap();
-    assert!(matches!(answer, Err(CertifyRefusal::NoMember)), "who is no member gets no certificate");
+    assert!(matches!(answer, Err(CertifyRefusal::NoMember)), "a non-member gets no certificate");
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_source_that_is_refused_too_often_is_told_to_wait() {
+async fn repeated_refusals_are_rate_limited() {
     let cluster = Cluster::of(1).await;
     let trusted = files::trusted(cluster.members[0].dir.path()).unwrap();
     let peers = Peers::of_stranger(Credentials::new(None, Trust::Authorities(trusted)).unwrap());
@@ -91,16 +91,16 @@ async fn a_source_that_is_refused_too_often_is_told_to_wait() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_speaks_for_itself_only_and_a_real_server_changes_nothing() {
+async fn real_server_cannot_impersonate_or_change_cluster() {
     let (cluster, mut server) = with_real_server().await;
     let (addr, id) = (cluster.members[0].addr, server.id());
 
     let refused = hello_refusal(ask(&server.peers_as(NodeId(1)), addr, &vote_for(1)).await);
     assert!(matches!(refused, HelloRefusal::NotYou { says: NodeId(1), .. }), "{refused}");
     let peers = server.peers_as(id);
-    assert!(matches!(ask(&peers, addr, &vote_for(1)).await, Err(CallError::Failed { .. })), "it asks for votes for another");
+    assert!(matches!(ask(&peers, addr, &vote_for(1)).await, Err(CallError::Failed { .. })), "a vote request in another's name");
     assert!(matches!(ask(&peers, addr, &vote_for(id.0)).await, Err(CallError::Failed { .. })), "it does not vote");
-    assert!(ask(&peers, addr, &WhoVotes).await.is_ok(), "any member may know who does");
+    assert!(ask(&peers, addr, &WhoVotes).await.is_ok(), "any member may ask for the voters");
 
     let verdicts = Command::Verdicts(Vec::<VerdictChange>::new());
     for change in [apply(0, 1), verdicts, Command::NodeLeft("n1".parse().unwrap())] {
@@ -118,7 +118,7 @@ async fn a_member_speaks_for_itself_only_and_a_real_server_changes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_only_says_hello_takes_no_place_for_long() {
+async fn hello_only_connection_is_not_pooled() {
     let (cluster, mut server) = with_real_server().await;
     let (addr, peers) = (cluster.members[0].addr, server.peers_as(server.id()));
     peers.greet(NodeId(1), addr, GreetingPurpose::Short).await.unwrap();
@@ -130,7 +130,7 @@ async fn who_only_says_hello_takes_no_place_for_long() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_removed_node_is_cut_off_with_its_next_question_and_told() {
+async fn removed_node_is_rejected_at_its_next_request() {
     let (cluster, mut server) = with_real_server().await;
     let (addr, id) = (cluster.members[0].addr, server.id());
     let peers = server.peers_as(id);
@@ -156,7 +156,7 @@ async fn a_removed_node_is_cut_off_with_its_next_question_and_told() {
     drop(running);
     server.crash().await;
 
-    // Away when it happened, or not: it hears it when it comes back, and may then leave.
+    // After a restart it learns of the removal again, and can leave.
     server.try_start(&cluster.live).await.unwrap();
     let mut view = server.node().view();
     assert!(timeout(PATIENCE, view.wait_for(|view| view.refused.is_some())).await.is_ok());
@@ -166,7 +166,7 @@ async fn a_removed_node_is_cut_off_with_its_next_question_and_told() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn directors_renew_certificates_and_hand_the_ca_key_to_directors() {
+async fn directors_sign_certificates_and_share_ca_key() {
     let cluster = Cluster::of(2).await;
     let second = &cluster.members[1];
     let mut state = second.node().state();
@@ -186,7 +186,7 @@ async fn directors_renew_certificates_and_hand_the_ca_key_to_directors() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn another_node_at_the_leaders_address_is_not_taken_for_it() {
+async fn wrong_node_at_an_address_is_rejected() {
     let (cluster, mut server) = with_real_server().await;
     let peers = cluster.members[0].peers_as(NodeId(1));
     let answer = peers.call(Some(NodeId(1)), server.addr, &vote_for(1), PATIENCE).await;

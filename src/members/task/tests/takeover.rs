@@ -1,4 +1,4 @@
-//! A member that does not vote and speaks Raft like a leader, or a candidate: it is not heard, whether there is a leader or not.
+//! Tests that a non-voter posing as leader or candidate is rejected, with or without a real leader.
 
 use super::{
     strangers::{ask, vote_for},
@@ -19,7 +19,7 @@ use openraft::{
 const LATER: u64 = 1000;
 
 impl Cluster {
-    /// A real server that has joined and runs.
+    /// Joins and starts a real server.
     async fn real_server(&self, name: &str) -> Member {
         let mut server = Member::new(name);
         let roles = Roles::new([Role::RealServer]).unwrap();
@@ -35,7 +35,7 @@ fn heartbeat(of: u64) -> RaftRequest {
     RaftRequest::Append { request, is_backed: true }
 }
 
-/// A heartbeat of a leader of a later term, its candidacies, and the whole state as it might have it.
+/// Vote requests, a heartbeat and a snapshot, all for a higher term.
 async fn attempts(of: u64, from: &RaftNode) -> Vec<RaftRequest> {
     from.openraft().trigger().snapshot().await.unwrap();
     let made = |metrics: &openraft::RaftMetrics<TypeConfig>| metrics.snapshot.is_some();
@@ -60,10 +60,10 @@ async fn is_not_heard(member: &Member, by: &Member) {
     let (id, node) = (by.id(), member.node());
     for (n, attempt) in attempts(id.0, node).await.into_iter().enumerate() {
         let answer = ask(&by.peers_as(id), member.addr, &attempt).await;
-        let is_refused = matches!(&answer, Err(CallError::Failed { why, .. }) if why.contains("does not vote"));
+        let is_refused = matches!(&answer, Err(CallError::Failed { why, .. }) if why.contains("is not a voter"));
         assert!(
             is_refused,
-            "{} hears attempt {n}: its term is {}",
+            "{} accepted attempt {n}: its term is {}",
             member.name,
             node.openraft().metrics().borrow_watched().current_term
         );
@@ -72,7 +72,7 @@ async fn is_not_heard(member: &Member, by: &Member) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_does_not_vote_takes_raft_over_neither_from_a_leader_nor_without_one() {
+async fn non_voter_cannot_take_over_raft() {
     let mut cluster = Cluster::of(3).await;
     cluster.votes(&[1, 2, 3]).await;
     let mut server = cluster.real_server("r4").await;
@@ -83,7 +83,8 @@ async fn who_does_not_vote_takes_raft_over_neither_from_a_leader_nor_without_one
     }
     cluster.members[0].node().propose(apply(0, 1), PATIENCE).await.unwrap();
 
-    // Whoever is left hears no leader, and asks who votes: the server itself, which is one to be asked, is not believed.
+    // The survivor has no leader and asks for the voters. It must not trust the attacker's
+    // response.
     let leader = cluster.leader().await;
     let left = (leader + 1) % 3;
     for gone in (0..3).filter(|n| *n != left) {
@@ -106,7 +107,7 @@ async fn who_does_not_vote_takes_raft_over_neither_from_a_leader_nor_without_one
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_only_voter_that_starts_again_believes_not_even_the_only_one_that_it_can_ask() {
+async fn restarted_sole_voter_distrusts_its_only_peer() {
     let mut cluster = Cluster::of(1).await;
     let mut server = cluster.real_server("r2").await;
     let mut state = server.node().state();
@@ -119,7 +120,7 @@ async fn the_only_voter_that_starts_again_believes_not_even_the_only_one_that_it
     timeout(PATIENCE, async {
         while !founder.node().is_leader_with_quorum() {
             let answer = ask(&peers, founder.addr, &heartbeat(2)).await;
-            assert!(!matches!(answer, Ok(RaftAnswer::Append(_))), "it follows who does not vote");
+            assert!(!matches!(answer, Ok(RaftAnswer::Append(_))), "it followed a non-voter");
             sleep(Duration::from_millis(10)).await;
         }
     })
@@ -131,7 +132,7 @@ async fn the_only_voter_that_starts_again_believes_not_even_the_only_one_that_it
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_newcomer_hears_a_leader_that_is_no_director_once_others_say_that_it_votes() {
+async fn new_node_accepts_leader_reported_as_voter() {
     let mut cluster = Cluster::of(1).await;
     for name in ["r2", "r3"] {
         let server = cluster.real_server(name).await;
@@ -155,7 +156,7 @@ async fn a_newcomer_hears_a_leader_that_is_no_director_once_others_say_that_it_v
     let seen = timeout(PATIENCE, state.wait_for(|state| state.nodes.len() == 4)).await;
     seen.expect("the newcomer has the state").unwrap();
     let is_vouched_for = newcomer.node().is_vouched_for(NodeId(2));
-    assert!(is_vouched_for || second.view().borrow().term > term, "it has heard a leader that it could not know");
+    assert!(is_vouched_for || second.view().borrow().term > term, "it accepted a leader that it could not verify");
     drop(second);
     cluster.members.push(newcomer);
     cluster.stop().await;

@@ -1,4 +1,4 @@
-//! Which CA a node believes: when it joins, when it comes back, and when the CA was replaced while it was away.
+//! Tests of CA trust when joining, returning, and after missing a CA rotation.
 
 use super::*;
 use crate::{
@@ -24,7 +24,7 @@ fn real_servers() -> Roles {
 }
 
 impl Member {
-    /// As a keeper does it, after its files have changed.
+    /// Reloads the credentials from disk, as the renewal task does.
     fn speak_anew(&self) {
         let dir = self.dir.path();
         let key = Zeroizing::new(files::node_key(dir).unwrap().pkcs8().to_vec());
@@ -57,7 +57,8 @@ impl Cluster {
         }
     }
 
-    /// Replaces the CA with all that run, whose keepers this test is. `n1` makes it. The old one and the new one.
+    /// Rotates the CA on all running members, standing in for their renewal tasks. `n1` generates
+    /// it. Returns the old and the new CA.
     async fn rotate(&self) -> (Vec<u8>, Authority) {
         let founder = &self.members[0];
         let old = files::trusted(founder.dir.path()).unwrap().remove(0);
@@ -77,8 +78,9 @@ impl Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_was_off_while_the_ca_was_replaced_comes_back_with_a_token_and_its_data() {
-    // One that does not vote: a voter asks for votes all the time, and the loopback address from which it does that in a test is no member's.
+async fn member_that_missed_ca_rotation_rejoins_by_token() {
+    // Use a learner: a voter would keep requesting votes, from a loopback address that counts as a
+    // non-member's.
     let mut cluster = Cluster::of(4).await;
     cluster.votes(&[1, 2, 3]).await;
     cluster.members[3].crash().await;
@@ -89,21 +91,21 @@ async fn a_member_that_was_off_while_the_ca_was_replaced_comes_back_with_a_token
     let node = cluster.members[3].member().clone();
     let mut view = node.raft().view();
     let told = timeout(PATIENCE, view.wait_for(|view| view.untrusted.is_some())).await.unwrap().unwrap().clone();
-    assert_eq!(told.refused, None, "nobody can tell it anything: {told:?}");
+    assert_eq!(told.refused, None, "no member can reach it: {told:?}");
 
     let dir = cluster.members[3].dir.path();
     let before = NodeIdentity::load(dir).unwrap().unwrap();
     let token = JoinToken::make(new.fingerprint());
     let seeds = [cluster.members[0].addr];
     let error = node.rejoin(&seeds, &JoinToken::make(crate::link::fingerprint::fingerprint(&old))).await.unwrap_err();
-    assert!(matches!(error, RejoinError::Tried(_)), "a token of the old ca proves nothing: {error}");
+    assert!(matches!(error, RejoinError::Tried(_)), "a token for the old CA is useless: {error}");
     let other = Cluster::of(1).await;
     let error = node.rejoin(&[other.members[0].addr], &other.token).await.unwrap_err();
     assert!(error.to_string().contains("lvs-agent leave --force"), "{error}");
     other.stop().await;
 
-    // Any member may be asked: the second one has no ca key, and names who has.
-    // In a test all come from an address that is no member's, and have failed too often.
+    // Any member can be the seed: the second has no CA key and redirects. Retry, because in tests
+    // all calls come from one rate-limited non-member address.
     let asked = async {
         loop {
             match node.rejoin(&[cluster.members[1].addr], &token).await {
@@ -123,7 +125,7 @@ async fn a_member_that_was_off_while_the_ca_was_replaced_comes_back_with_a_token
     cluster.stop().await;
 }
 
-/// What a stranger's questions are answered with, on a port of its own, by whoever has these credentials.
+/// Starts a fake seed with these credentials and this request handler.
 async fn seed(credentials: Credentials, answer: impl Fn(QuestionFrame) -> AnswerFrame + Send + Sync + 'static) -> SocketAddr {
     let listener = TcpListener::bind((std::net::Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let addr = listener.local_addr().unwrap();
@@ -141,12 +143,13 @@ async fn seed(credentials: Credentials, answer: impl Fn(QuestionFrame) -> Answer
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_lies_to_a_joining_node_about_cas_and_directors_is_not_believed() {
+async fn joining_node_rejects_forged_ca_from_member() {
     let cluster = Cluster::of(1).await;
     let server = Member::new("r1");
     let settings = JoinSettings { roles: real_servers(), ..server.settings(Some(&cluster.token)) };
     let identity = cluster.join_with(settings).await.unwrap();
-    // It has a member's certificate, so that the pin of the token holds; it says that it directs, and that another CA is the cluster's, too.
+    // The attacker has a member's certificate, so the token's pin matches. It claims to be a
+    // director and that a second CA is trusted.
     let (ours, theirs) = (files::trusted(server.dir.path()).unwrap().remove(0), Authority::make("lies", BootClock.unix_now()));
     let addr = Arc::new(std::sync::OnceLock::new());
     let known = addr.clone();
@@ -173,14 +176,14 @@ async fn a_member_that_lies_to_a_joining_node_about_cas_and_directors_is_not_bel
     let newcomer = Member::new("n9");
     let error = join(&[*addr.get().unwrap()], newcomer.settings(Some(&cluster.token))).await.unwrap_err();
     assert!(matches!(error, JoinError::NoCertificate { .. }), "{error}");
-    assert!(error.to_string().contains("make a new token"), "{error}");
+    assert!(error.to_string().contains("create a new token"), "{error}");
     assert_eq!(NodeIdentity::load(newcomer.dir.path()).unwrap(), None);
     assert!(files::trusted(newcomer.dir.path()).unwrap().is_empty());
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_only_director_comes_back_from_its_backup_and_signs_for_itself() {
+async fn only_director_returns_with_its_key_files() {
     let mut cluster = Cluster::of(1).await;
     for name in ["r1", "r2"] {
         let mut server = Member::new(name);
@@ -191,11 +194,11 @@ async fn the_only_director_comes_back_from_its_backup_and_signs_for_itself() {
     }
     cluster.votes(&[1, 2, 3]).await;
     for member in cluster.running() {
-        // A change of voters under way would need the founder still.
+        // A voter change in progress would still need the founder.
         member.node().voters_settled(3, PATIENCE).await;
     }
     cluster.members[0].crash().await;
-    // docs/security.md, On disk: what is to be kept.
+    // Keep only the files that docs/security.md says to keep.
     let dir = cluster.members[0].dir.path().to_owned();
     for entry in std::fs::read_dir(&dir).unwrap() {
         let name = entry.unwrap().file_name().into_string().unwrap();
@@ -215,7 +218,7 @@ async fn the_only_director_comes_back_from_its_backup_and_signs_for_itself() {
 }
 
 #[test]
-fn a_certificate_of_a_director_whose_clock_is_wrong_is_refused() {
+fn certificate_from_wrong_clock_is_rejected() {
     let (ca, key, now) = (Authority::make("c", BootClock.unix_now()), NodeKey::generate(), BootClock.unix_now());
     let believe = |made_at: Duration| {
         let (name, roles) = ("n1".parse().unwrap(), roles());
@@ -227,7 +230,7 @@ fn a_certificate_of_a_director_whose_clock_is_wrong_is_refused() {
     let days = |days: u64| Duration::from_secs(days * 86_400);
     assert_eq!(believe(now), Ok(()));
     assert!(believe(now + days(3)).unwrap_err().contains("not valid yet"));
-    assert!(believe(now - days(31)).unwrap_err().contains("has ended"));
+    assert!(believe(now - days(31)).unwrap_err().contains("has expired"));
     let other = NodeKey::generate();
     let stranger = [Authority::make("c", now).certificate().to_vec()];
     let leaf = |key: &NodeKey| {
@@ -236,5 +239,5 @@ fn a_certificate_of_a_director_whose_clock_is_wrong_is_refused() {
         vec![ca.sign_node(&authority::request(key), &subject, now).unwrap().der, ca.certificate().to_vec()]
     };
     assert!(believed(&leaf(&key), other.public(), &[ca.certificate().to_vec()]).is_err(), "another key");
-    assert!(believed(&leaf(&key), key.public(), &stranger).unwrap_err().contains("no ca that is trusted"));
+    assert!(believed(&leaf(&key), key.public(), &stranger).unwrap_err().contains("not signed by a trusted CA"));
 }

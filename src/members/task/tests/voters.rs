@@ -1,9 +1,9 @@
-//! Voters that change while everything runs.
+//! Tests of voter changes in a running cluster.
 
 use super::*;
 use crate::rules::Command;
 
-/// Waits until somebody leads, and says who: on a busy machine leaders change at any time.
+/// Waits for a leader and returns its index. On a busy machine it can change at any time.
 async fn leader(cluster: &Cluster) -> usize {
     let mut view = cluster.running().next().expect("somebody runs").node().view();
     let led = timeout(PATIENCE, view.wait_for(|view| view.quorum && view.leader.is_some())).await.expect("somebody leads");
@@ -11,7 +11,7 @@ async fn leader(cluster: &Cluster) -> usize {
     usize::try_from(id.0).unwrap() - 1
 }
 
-/// Waits until every running member sees that another one than `former` leads.
+/// Waits until every running member sees a leader other than `former`.
 async fn is_led_by_another(cluster: &Cluster, former: NodeId) {
     for member in cluster.running() {
         let mut view = member.node().view();
@@ -21,17 +21,17 @@ async fn is_led_by_another(cluster: &Cluster, former: NodeId) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_leaves_hears_that_it_votes_no_more() {
+async fn leaving_follower_learns_of_its_demotion() {
     let mut cluster = Cluster::of(5).await;
     cluster.votes(&[1, 2, 3, 4, 5]).await;
-    // Followers, one after the other: a follower hears it from the leader, or not at all.
+    // Followers can only learn it from the leader.
     for _ in 0..3 {
         let leader = leader(&cluster).await;
         let leaver = (0..5).find(|n| *n != leader && cluster.members[*n].node.is_some()).expect("one follows");
         let left = cluster.members[leaver].node().leave(PATIENCE / 2).await;
         assert!(left.is_ok(), "n{}: {left:?}", leaver + 1);
         cluster.members[leaver].stop().await;
-        // It goes for good a moment later.
+        // It is removed as a learner shortly afterwards.
         let gone = NodeId(leaver as u64 + 1);
         for member in cluster.running() {
             let mut view = member.node().view();
@@ -44,7 +44,7 @@ async fn whoever_leaves_hears_that_it_votes_no_more() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_whose_vote_goes_to_a_director_hands_over_first() {
+async fn demoted_leader_hands_over_first() {
     let cluster = Cluster::of(4).await;
     cluster.votes(&[1, 2, 3]).await;
     let leader = leader(&cluster).await;
@@ -57,7 +57,7 @@ async fn a_leader_whose_vote_goes_to_a_director_hands_over_first() {
     let said = cluster.members[leader].node().voters_why();
     assert_eq!(
         said[&cluster.members[leader].name],
-        "does not vote: three others do, and one more would survive no more failures"
+        "does not vote: three others do, and one more would not tolerate more failures"
     );
     cluster.stop().await;
 }

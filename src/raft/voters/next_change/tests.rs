@@ -1,18 +1,18 @@
-//! Tables of situations and the step that each calls for. Whole histories are in `history`.
+//! Table tests of the next membership step.
 
 mod history;
 
 use super::*;
 use crate::{model::Roles, raft::voters::explain::reasons};
 
-/// A situation in few words: `d1 d2 r3@b` are nodes (letter: role, number: id, then the zone if it has one).
+/// A situation. `d1 d2 r3@b` lists nodes by role letter, ID and optional zone.
 struct Case {
     nodes: &'static str,
     voters: &'static [&'static [u64]],
     learners: &'static [u64],
-    /// Silent for two minutes.
+    /// Unreachable for two minutes.
     dead: &'static [u64],
-    /// Silent for 20 seconds.
+    /// Unreachable for 20 seconds.
     silent: &'static [u64],
     behind: &'static [u64],
     lately_back: &'static [u64],
@@ -20,7 +20,7 @@ struct Case {
     quiet_ms: u64,
     settled_ms: Option<u64>,
     untold: &'static [u64],
-    /// Answer the leader no more.
+    /// Not acknowledging the leader.
     mute: &'static [u64],
 }
 
@@ -112,7 +112,7 @@ fn remove(id: u64) -> Option<MembershipChange> {
 }
 
 #[test]
-fn who_joins_becomes_a_learner_at_once() {
+fn new_member_becomes_learner_at_once() {
     let add = |word| Some(MembershipChange::AddLearner(node(word)));
     assert_eq!(step(&Case { nodes: "d1 d2 r3", quiet_ms: SPACING_MS - 1, ..CALM }), add("d2"));
     assert_eq!(step(&Case { nodes: "d1 d2 r3", learners: &[2], quiet_ms: SPACING_MS - 1, ..CALM }), add("r3"));
@@ -120,9 +120,9 @@ fn who_joins_becomes_a_learner_at_once() {
 }
 
 #[test]
-fn one_voter_becomes_three_and_three_become_five() {
+fn voters_grow_from_one_to_three_to_five() {
     let three: &[&[u64]] = &[&[1, 2, 3]];
-    assert_eq!(step(&Case { nodes: "d1 d2", learners: &[2], ..CALM }), None, "two voters survive less than one");
+    assert_eq!(step(&Case { nodes: "d1 d2", learners: &[2], ..CALM }), None, "two voters tolerate less than one");
     assert_eq!(step(&Case { nodes: "d1 d2 r3", learners: &[2, 3], ..CALM }), promote(2));
     assert_eq!(step(&Case { nodes: "d1 d2 r3", voters: &[&[1, 2]], learners: &[3], ..CALM }), promote(3));
     assert_eq!(step(&Case { nodes: "d1 d2 r3 r4", voters: three, learners: &[4], ..CALM }), None);
@@ -137,7 +137,7 @@ fn one_voter_becomes_three_and_three_become_five() {
 }
 
 #[test]
-fn directors_vote_first_and_only_the_living_and_up_to_date() {
+fn live_caught_up_directors_are_promoted_first() {
     let three = Case { nodes: "d1 r2 r3 d4", learners: &[2, 3, 4], ..CALM };
     assert_eq!(step(&three), promote(4));
     assert_eq!(step(&Case { dead: &[4], ..three }), promote(2));
@@ -147,20 +147,20 @@ fn directors_vote_first_and_only_the_living_and_up_to_date() {
 }
 
 #[test]
-fn voters_change_no_sooner_than_the_spacing_allows() {
+fn voter_changes_respect_spacing() {
     let three = Case { nodes: "d1 d2 r3", learners: &[2, 3], ..CALM };
     assert_eq!(step(&Case { quiet_ms: SPACING_MS - 1, ..three }), None);
     assert_eq!(step(&Case { quiet_ms: SPACING_MS - 1, nodes: "d1 d2", voters: &[&[1, 2, 3]], learners: &[], ..CALM }), None);
 }
 
 #[test]
-fn nothing_moves_before_the_leader_has_committed_something_of_its_own() {
+fn no_change_before_own_term_commit() {
     assert_eq!(step(&Case { nodes: "d1 d2 r3", ready: false, ..CALM }), None);
     assert_eq!(step(&Case { nodes: "d1 d2 r3", voters: &[&[1], &[1, 2]], ready: false, ..CALM }), None);
 }
 
 #[test]
-fn a_joint_membership_is_completed_at_once() {
+fn joint_configuration_is_completed_at_once() {
     let joint: &[&[u64]] = &[&[1], &[1, 2]];
     assert_eq!(
         step(&Case { nodes: "d1 d2 r3", voters: joint, learners: &[3], quiet_ms: SPACING_MS - 1, ..CALM }),
@@ -169,7 +169,7 @@ fn a_joint_membership_is_completed_at_once() {
 }
 
 #[test]
-fn who_left_is_removed_when_the_rest_can_decide() {
+fn departed_voter_is_removed_given_a_majority() {
     let three: &[&[u64]] = &[&[1, 2, 3]];
     assert_eq!(step(&Case { nodes: "d1 d2", voters: three, ..CALM }), remove(3));
     assert_eq!(step(&Case { nodes: "d1 d2", voters: three, silent: &[2], ..CALM }), None, "one of two is no majority");
@@ -177,42 +177,42 @@ fn who_left_is_removed_when_the_rest_can_decide() {
 }
 
 #[test]
-fn who_left_stays_a_learner_until_it_has_heard_of_it() {
+fn departed_node_stays_learner_until_informed() {
     let gone = Some(MembershipChange::RemoveLearner(NodeId(3)));
     let left = Case { nodes: "d1 d2", learners: &[2, 3], ..CALM };
-    // It waits for word that it does not vote any more, and nobody tells it once it is no learner either.
+    // It must learn of its demotion before it is removed as a learner.
     assert_eq!(step(&Case { quiet_ms: SPACING_MS - 1, ..left }), None);
     assert_eq!(step(&Case { quiet_ms: SPACING_MS, ..left }), gone);
     assert_eq!(step(&Case { quiet_ms: 4999, untold: &[3], ..left }), None);
     assert_eq!(step(&Case { quiet_ms: 5000, untold: &[3], ..left }), gone, "it may be switched off");
     let new_leader = Case { quiet_ms: 1, settled_ms: Some(5000), ..left };
-    assert_eq!(step(&Case { untold: &[3], ..new_leader }), gone, "leaders that come and go do not keep it");
+    assert_eq!(step(&Case { untold: &[3], ..new_leader }), gone, "leader changes do not restart the timer");
 }
 
 #[test]
-fn the_last_voter_leaves_only_when_another_votes() {
+fn last_voter_leaves_after_a_promotion() {
     assert_eq!(step(&Case { nodes: "d2", learners: &[2], ..CALM }), promote(2));
     assert_eq!(step(&Case { nodes: "d2", voters: &[&[1, 2]], ..CALM }), remove(1));
-    assert_eq!(step(&Case { nodes: "", ..CALM }), None, "nobody is left to decide");
+    assert_eq!(step(&Case { nodes: "", ..CALM }), None, "no member is left");
     let deaf = Case { nodes: "d2", voters: &[&[1, 2]], silent: &[2], ..CALM };
-    assert_eq!(step(&deaf), remove(1), "gossip of members does not reach a leader that is none, its heartbeats are answered");
+    assert_eq!(step(&deaf), remove(1), "a departed leader uses Raft acknowledgements instead of gossip");
     assert_eq!(step(&Case { mute: &[2], ..deaf }), None);
     assert_eq!(step(&Case { nodes: "d2", learners: &[2], silent: &[2], ..CALM }), promote(2));
 }
 
 #[test]
-fn those_that_leave_together_decide_until_each_is_gone() {
+fn departing_voters_count_until_removed() {
     let three: &[&[u64]] = &[&[1, 2, 3]];
     assert_eq!(step(&Case { nodes: "d1", voters: three, ..CALM }), remove(2));
-    assert_eq!(step(&Case { nodes: "d1", voters: three, mute: &[3], ..CALM }), remove(3), "who answers no more goes first");
-    assert_eq!(step(&Case { nodes: "d1", voters: three, mute: &[2, 3], ..CALM }), None, "one of three decides nothing");
+    assert_eq!(step(&Case { nodes: "d1", voters: three, mute: &[3], ..CALM }), remove(3), "the unresponsive one goes first");
+    assert_eq!(step(&Case { nodes: "d1", voters: three, mute: &[2, 3], ..CALM }), None, "one of three is no majority");
     assert_eq!(step(&Case { nodes: "d3", voters: three, silent: &[3], ..CALM }), remove(2), "the leader goes last");
     assert_eq!(step(&Case { nodes: "d4 d5", voters: &[&[1, 2, 3, 4, 5]], ..CALM }), remove(2));
 }
 
 #[test]
-fn a_node_with_a_new_disk_replaces_its_old_number() {
-    // d3 was wiped and is d4 now (its name does not matter here).
+fn wiped_node_replaces_its_old_id() {
+    // d3 was wiped and rejoined as ID 4. Its name does not matter here.
     let wiped = Case { nodes: "d1 d2 d4", voters: &[&[1, 2, 3]], ..CALM };
     assert_eq!(step(&Case { quiet_ms: SPACING_MS - 1, ..wiped }), Some(MembershipChange::AddLearner(node("d4"))));
     assert_eq!(step(&Case { learners: &[4], ..wiped }), remove(3));
@@ -220,36 +220,36 @@ fn a_node_with_a_new_disk_replaces_its_old_number() {
 }
 
 #[test]
-fn a_surplus_voter_steps_back() {
+fn surplus_voter_is_demoted() {
     assert_eq!(step(&Case { nodes: "d1 d2", voters: &[&[1, 2]], ..CALM }), demote(2));
     assert_eq!(step(&Case { nodes: "d1 r2 d3 d4", voters: &[&[1, 2, 3, 4]], ..CALM }), demote(2), "directors stay");
     let four = Case { nodes: "d1 d2 r3 d4", voters: &[&[1, 2, 3, 4]], ..CALM };
     assert_eq!(step(&Case { dead: &[4], ..four }), demote(4), "the dead go first");
-    assert_eq!(step(&Case { nodes: "d1 d2 d3 d4", silent: &[2], ..four }), demote(2), "then the silent");
+    assert_eq!(step(&Case { nodes: "d1 d2 d3 d4", silent: &[2], ..four }), demote(2), "then the unreachable");
     let lost = Case { nodes: "d1 d2", voters: &[&[1, 2]], dead: &[2], ..CALM };
-    assert_eq!(step(&lost), None, "one of two cannot even decide that");
+    assert_eq!(step(&lost), None, "one of two cannot commit a demotion");
 }
 
 #[test]
-fn a_dead_voter_is_replaced_and_a_silent_one_waited_for() {
+fn dead_voter_is_replaced_but_not_before_timeout() {
     let three = Case { nodes: "d1 d2 r3 r4", voters: &[&[1, 2, 3]], learners: &[4], ..CALM };
     assert_eq!(step(&Case { silent: &[2], ..three }), None);
     let dead = Case { dead: &[2], ..three };
-    assert_eq!(step(&dead), promote(4), "three never become two: the new one first");
+    assert_eq!(step(&dead), promote(4), "promote first, so that three never become two");
     assert_eq!(step(&Case { voters: &[&[1, 2, 3, 4]], ..dead }), demote(2));
     assert_eq!(step(&Case { behind: &[4], ..dead }), None);
     assert_eq!(step(&Case { silent: &[4], ..dead }), None);
-    assert_eq!(step(&Case { silent: &[3], ..dead }), None, "one of three decides nothing");
+    assert_eq!(step(&Case { silent: &[3], ..dead }), None, "one of three is no majority");
     let five = Case { nodes: "d1 d2 w3 r4 r5 r6", voters: &[&[1, 2, 3, 4, 5]], learners: &[6], ..dead };
-    assert_eq!(step(&five), demote(2), "five never become six: the dead one first");
+    assert_eq!(step(&five), demote(2), "demote first, so that five never become six");
     assert_eq!(step(&Case { voters: &[&[1, 3, 4, 5]], learners: &[2, 6], ..five }), promote(6));
     assert_eq!(step(&Case { voters: &[&[1, 3, 4, 5]], learners: &[2, 6], lately_back: &[6], ..five }), promote(6));
 }
 
 #[test]
-fn five_become_three_when_that_survives_more() {
+fn five_shrink_to_three_if_more_tolerant() {
     let five = Case { nodes: "d1 d2 d3 d4 d5", voters: &[&[1, 2, 3, 4, 5]], ..CALM };
-    assert_eq!(step(&Case { dead: &[5], ..five }), None, "either way one more may die, and this one may come back");
+    assert_eq!(step(&Case { dead: &[5], ..five }), None, "both tolerate one more failure, and this one may return");
     assert_eq!(step(&Case { dead: &[4, 5], ..five }), demote(5));
     assert_eq!(step(&Case { dead: &[4, 5], voters: &[&[1, 2, 3, 4]], learners: &[5], ..five }), demote(4));
     assert_eq!(step(&Case { dead: &[4], silent: &[5], ..five }), None);
@@ -257,12 +257,12 @@ fn five_become_three_when_that_survives_more() {
     assert_eq!(step(&Case { dead: &[3, 4, 5], ..three }), None, "never below three");
     assert_eq!(step(&Case { dead: &[4], ..three }), None, "one alone would make it even");
     assert_eq!(step(&three), promote(4));
-    assert_eq!(step(&Case { lately_back: &[5], ..three }), None, "it has to stay for a while first");
+    assert_eq!(step(&Case { lately_back: &[5], ..three }), None, "it is on probation");
     assert_eq!(step(&Case { lately_back: &[2, 3], voters: &[&[1]], learners: &[2, 3, 4, 5], ..three }), promote(4));
 }
 
 #[test]
-fn an_idle_director_displaces_a_real_server_in_calm_times() {
+fn director_displaces_real_server_when_stable() {
     let four = Case { nodes: "d1 r2 r3 d4", voters: &[&[1, 2, 3]], learners: &[4], ..CALM };
     assert_eq!(step(&four), promote(4));
     assert_eq!(step(&Case { voters: &[&[1, 2, 3, 4]], learners: &[], ..four }), demote(3));
@@ -272,12 +272,12 @@ fn an_idle_director_displaces_a_real_server_in_calm_times() {
     assert_eq!(step(&third), promote(4));
     assert_eq!(step(&Case { quiet_ms: CALM_MS - 1, ..third }), None);
     assert_eq!(step(&Case { lately_back: &[4], ..third }), None);
-    assert_eq!(step(&Case { silent: &[2], ..third }), None, "first it should be known what becomes of that one");
+    assert_eq!(step(&Case { silent: &[2], ..third }), None, "wait until the unreachable voter returns or dies");
     assert_eq!(step(&Case { nodes: "d1 r2 r3 d4 r5", learners: &[4, 5], quiet_ms: SPACING_MS, ..four }), promote(4));
 }
 
 #[test]
-fn an_idle_witness_displaces_a_real_server_and_no_director() {
+fn witness_displaces_real_server_but_not_director() {
     let four = Case { nodes: "d1 r2 r3 w4", voters: &[&[1, 2, 3]], learners: &[4], ..CALM };
     assert_eq!(step(&four), promote(4));
     assert_eq!(step(&Case { voters: &[&[1, 2, 3, 4]], learners: &[], ..four }), demote(3));
@@ -291,20 +291,20 @@ fn an_idle_witness_displaces_a_real_server_and_no_director() {
 fn voters_are_spread_over_zones() {
     let three = Case { nodes: "d1@a d2@a r3@a r4@b", learners: &[2, 3, 4], ..CALM };
     assert_eq!(step(&three), promote(2));
-    assert_eq!(step(&Case { voters: &[&[1, 2]], learners: &[3, 4], ..three }), promote(4), "a zone is not to have them all");
+    assert_eq!(step(&Case { voters: &[&[1, 2]], learners: &[3, 4], ..three }), promote(4), "one zone must not have all voters");
     assert_eq!(step(&Case { nodes: "d1@a d2@b r3@a r4@c", voters: &[&[1, 2]], learners: &[3, 4], ..three }), promote(4));
-    assert_eq!(step(&Case { voters: &[&[1, 2, 3]], learners: &[4], ..three }), demote(3), "nor to keep them");
+    assert_eq!(step(&Case { voters: &[&[1, 2, 3]], learners: &[4], ..three }), demote(3), "even if it already has them");
     assert_eq!(step(&Case { voters: &[&[1, 2, 3, 4]], learners: &[], ..three }), demote(3));
     let spread = Case { nodes: "d1@a r2@b r3@c r4@a r5@a", voters: &[&[1, 2, 3]], learners: &[4, 5], ..CALM };
-    assert_eq!(step(&spread), None, "five would hang on zone a");
-    assert_eq!(step(&Case { nodes: "d1@a r2@b r3@c d4@a d5@a", ..spread }), promote(4), "the directors' majority goes first");
-    assert_eq!(step(&Case { nodes: "d1@a r2@b r3@c d4@a d5@b", ..spread }), promote(4), "so would they not");
+    assert_eq!(step(&spread), None, "five would depend on zone a");
+    assert_eq!(step(&Case { nodes: "a majority of directors takes priority", ..spread }), promote(4), "the directors' majority goes first");
+    assert_eq!(step(&Case { nodes: "five would not depend on one zone", ..spread }), promote(4), "so would they not");
     let loose = Case { nodes: "d1 r2 r3 d4 d5", ..spread };
-    assert_eq!(step(&loose), promote(4), "a node without a zone is one of its own");
+    assert_eq!(step(&loose), promote(4), "a node without a zone is its own zone");
 }
 
 #[test]
-fn the_fiftieth_node_disturbs_nobody() {
+fn new_real_servers_do_not_change_voters() {
     let words: Vec<String> = (1..=50).map(|n| format!("{}{n}@z{}", if n % 10 == 1 { 'd' } else { 'r' }, n % 3)).collect();
     let ids: Vec<u64> = (1..=50).collect();
     let case = |count: usize, voters: &[u64]| Case {
@@ -325,7 +325,7 @@ fn the_fiftieth_node_disturbs_nobody() {
         }
         grown.push(voters.clone());
     }
-    // From the fifth on only directors change anything: 11, 21, 31 and 41 each take a place, as far as zones allow.
+    // After the fifth node, only directors (11, 21, 31, 41) change the voters, as zones allow.
     for count in 6..=50 {
         let is_director = count % 10 == 1;
         assert!(
@@ -340,7 +340,7 @@ fn the_fiftieth_node_disturbs_nobody() {
 }
 
 #[test]
-fn status_says_in_words_who_votes_and_why() {
+fn voter_reasons_are_explained() {
     let says = |case: &Case, id: u64| {
         look(case, |input| reasons(input)[&input.nodes.values().find(|node| node.id == NodeId(id)).unwrap().name].clone())
     };
@@ -348,27 +348,27 @@ fn status_says_in_words_who_votes_and_why() {
     assert_eq!(says(&six, 1), "votes: director");
     assert_eq!(says(&six, 3), "votes: real server, there are not enough directors");
     assert_eq!(says(&six, 4), "votes: witness, there are not enough directors");
-    assert_eq!(says(&six, 6), "does not vote: five others do, and one more would survive no more failures");
-    assert_eq!(says(&Case { silent: &[2], ..six }, 2), "votes: not heard for 20 s, will be replaced in 40 s");
-    assert_eq!(says(&Case { silent: &[2, 6], ..six }, 2), "votes: not heard for 20 s");
-    assert_eq!(says(&Case { silent: &[2], dead: &[3, 6], ..six }, 2), "votes: not heard for 20 s, will vote no more in 40 s");
-    assert_eq!(says(&Case { dead: &[2], ..six }, 2), "votes: not heard for 2 min, is being replaced");
-    assert_eq!(says(&Case { dead: &[2], ..six }, 6), "does not vote yet: it will in a moment");
-    assert_eq!(says(&Case { dead: &[2, 6], ..six }, 2), "votes: not heard for 2 min, and nobody can take its place");
-    assert_eq!(says(&Case { dead: &[6], ..six }, 6), "does not vote: not heard for 2 min");
+    assert_eq!(says(&six, 6), "does not vote: five others do, and one more would not tolerate more failures");
+    assert_eq!(says(&Case { silent: &[2], ..six }, 2), "votes: unreachable for 20 s, will be replaced in 40 s");
+    assert_eq!(says(&Case { silent: &[2, 6], ..six }, 2), "votes: unreachable for 20 s");
+    assert_eq!(says(&Case { silent: &[2], dead: &[3, 6], ..six }, 2), "votes: unreachable for 20 s, will lose its vote in 40 s");
+    assert_eq!(says(&Case { dead: &[2], ..six }, 2), "votes: unreachable for 2 min, is being replaced");
+    assert_eq!(says(&Case { dead: &[2], ..six }, 6), "does not vote yet: about to be promoted");
+    assert_eq!(says(&Case { dead: &[2, 6], ..six }, 2), "votes: unreachable for 2 min, and no replacement is available");
+    assert_eq!(says(&Case { dead: &[6], ..six }, 6), "does not vote: unreachable for 2 min");
     assert_eq!(says(&Case { behind: &[6], ..six }, 6), "does not vote: its log is not up to date yet");
     assert_eq!(says(&Case { learners: &[], ..six }, 6), "does not vote: its log is not up to date yet");
     let zones = Case { nodes: "d1@a d2@a r3@b d4@a d5@a", voters: &[&[1, 2, 3]], learners: &[4, 5], ..CALM };
     assert_eq!(says(&zones, 3), "votes: real server, zone b has no other voter");
     let idle = Case { nodes: "d1 d2 r3 d4", voters: &[&[1, 2, 3]], learners: &[4], ..CALM };
-    assert_eq!(says(&idle, 3), "votes: real server, until d4 takes its place");
-    assert_eq!(says(&idle, 4), "does not vote yet: it will in a moment");
+    assert_eq!(says(&idle, 3), "votes: real server, until d4 replaces it");
+    assert_eq!(says(&idle, 4), "does not vote yet: about to be promoted");
     let back = Case { nodes: "d1 d2 d3 d4 d5", voters: &[&[1, 2, 3]], learners: &[4, 5], lately_back: &[4], ..CALM };
-    assert_eq!(says(&back, 4), "does not vote: three others do, and it is back only lately");
+    assert_eq!(says(&back, 4), "does not vote: three others do, and it only recently came back");
 }
 
 #[test]
-fn a_member_that_moved_is_followed() {
+fn address_change_is_applied() {
     let mut moved = node("d2");
     moved.addr = address(9);
     let nodes = BTreeMap::from([(node("d1").name, node("d1")), (moved.name.clone(), moved.clone())]);

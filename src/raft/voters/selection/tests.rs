@@ -1,16 +1,16 @@
-//! Directors and witnesses keep a majority of their own, also while the voters change.
+//! Property test: directors and witnesses keep their own majority, also during voter changes.
 
 use super::*;
 use proptest::prelude::*;
 
-/// Whether the directors and witnesses among `voters` are a majority.
+/// True if the directors and witnesses among `voters` form a majority.
 fn can_lose_all_servers(voters: &[&VoterCandidate<'_>]) -> bool {
     voters.iter().filter(|voter| voter.precedence > Precedence::RealServer).count() * 2 > voters.len()
 }
 
 proptest! {
     #[test]
-    fn the_voters_come_to_do_without_real_servers_and_never_need_them_again(
+    fn quorum_becomes_and_stays_independent_of_servers(
         core in 2_usize..6,
         nodes in prop::collection::vec((0_usize..4, any::<bool>(), any::<bool>(), any::<bool>()), 6..12),
         calm: bool,

@@ -1,4 +1,4 @@
-//! Histories of a cluster: nodes join, die, come back and leave, and the steps are taken as its leaders decide them.
+//! Simulated cluster histories in which nodes join, fail, return and leave.
 
 use super::node;
 use crate::{
@@ -18,11 +18,11 @@ use std::{
 mod random;
 
 const TICK: Duration = Duration::from_secs(5);
-/// Where nothing depends on what happens within it; longer than the leader waits for calm.
+/// A coarser step, longer than the leader's wait for stability.
 const LONG_TICK: Duration = Duration::from_secs(15);
 const SPACING: Duration = Duration::from_millis(600);
 
-/// A cluster, its Raft membership, and whoever leads.
+/// A cluster, its Raft membership and its leader.
 struct World {
     now: Duration,
     nodes: BTreeMap<NodeName, NodeRecord>,
@@ -31,12 +31,12 @@ struct World {
     leader: Option<NodeId>,
     hearing: Liveness,
     changed_at: Duration,
-    /// Changes of voters so far.
+    /// Voter changes so far.
     changes: Vec<MembershipChange>,
 }
 
 impl World {
-    /// The first node leads alone; the others come.
+    /// The first node starts as the only voter; the others join.
     fn of(words: &[&str]) -> Self {
         let mut world = Self {
             now: Duration::ZERO,
@@ -77,7 +77,7 @@ impl World {
         self.alive.remove(&NodeId(id));
     }
 
-    /// As the agent does: only when the others can take its vote away.
+    /// Like the agent, leaves only if the others can revoke its vote.
     fn leave(&mut self, id: u64) {
         let id = NodeId(id);
         let rest: Vec<_> = self.voters().iter().filter(|voter| **voter != id).collect();
@@ -92,7 +92,7 @@ impl World {
         if self.leader.is_some_and(|leader| stands(&leader)) && self.has_majority() {
             return;
         }
-        // Those that stay lead rather than one that is about to leave.
+        // Prefer a leader that is not about to leave.
         let stays = |id: &&NodeId| self.nodes.values().any(|node| node.id == **id);
         let next = self.voters().iter().filter(|id| stands(id)).max_by_key(|id| stays(id)).copied();
         self.leader = next.filter(|_| self.has_majority());
@@ -100,7 +100,7 @@ impl World {
         self.changed_at = self.now;
     }
 
-    /// Lets time pass, step by step.
+    /// Advances time in steps.
     fn pass(&mut self, time: Duration) {
         self.pass_by(time, TICK);
     }
@@ -142,10 +142,10 @@ impl World {
         }
     }
 
-    /// What openraft makes of a step.
+    /// Applies a step as openraft would.
     fn take(&mut self, me: NodeId, change: MembershipChange) {
         if change == MembershipChange::Demote(me) {
-            // It hands leadership over first.
+            // The leader transfers leadership first.
             let next = self.voters().iter().copied().find(|id| *id != me && self.alive.contains(id));
             self.leader = next;
             self.hearing = Liveness::default();
@@ -157,7 +157,7 @@ impl World {
         let before = self.voters().len();
         let addresses = &mut self.members.addresses;
         match &change {
-            MembershipChange::Complete => unreachable!("nobody leaves a joint membership behind here"),
+            MembershipChange::Complete => unreachable!("joint configurations are not simulated"),
             MembershipChange::Promote(id) => assert!(addresses.contains_key(id) && self.members.voters[0].insert(*id)),
             MembershipChange::Demote(id) | MembershipChange::RemoveVoter(id) => assert!(self.members.voters[0].remove(id)),
             MembershipChange::RemoveLearner(id) => {
@@ -174,20 +174,20 @@ impl World {
         }
     }
 
-    /// What holds after every change of voters.
+    /// Invariants after every voter change.
     fn check(&self, before: usize, change: &MembershipChange) {
         assert!(self.has_majority(), "{change:?} left {:?} of which {:?} are alive", self.voters(), self.alive);
-        // Where the rest could not decide without one that left, another member votes before that one goes.
+        // A replacement may be promoted before a departed voter is removed.
         let gone = self.voters().iter().filter(|id| self.nodes.values().all(|node| node.id != **id)).count();
         assert!(self.voters().len() <= 5 + gone.min(1) && self.voters().len() - gone <= 5, "{change:?} made {:?}", self.voters());
         let left = before > self.voters().len() && matches!(change, MembershipChange::Demote(_));
-        // Two directors replace the real server beside them by going through the two of them alone.
+        // Replacing the real server beside two directors passes through a set of just those two.
         let directs = |id: &NodeId| self.nodes.values().any(|node| node.id == *id && node.roles.has(Role::Director));
         let floor = most_voters(self.nodes.len()).min(if self.voters().iter().all(directs) { 2 } else { 3 });
         assert!(!left || self.voters().len() >= floor, "{change:?} left {:?} of {} members", self.voters(), self.nodes.len());
     }
 
-    /// How good a set of voters is: a dumb twin of `electors`.
+    /// A naive reference implementation of the voter set's score.
     fn worth(&self, set: &[&NodeRecord]) -> (bool, i64, usize, i64, usize) {
         let needed = i64::try_from(set.len() / 2 + 1).unwrap();
         let zones: BTreeSet<ZoneName> = set.iter().map(|node| zone(node)).collect();
@@ -198,12 +198,12 @@ impl World {
         let crowd = (i64::try_from(largest).unwrap() - (i64::try_from(set.len()).unwrap() - needed)).max(0);
         let there = i64::try_from(set.iter().filter(alive).count()).unwrap();
         let directors = set.iter().filter(alive).filter(|node| node.roles.has(Role::Director)).count();
-        // The vote of a single voter is not moved.
+        // A sole voter's vote is never moved.
         let directors = if set.len() == 1 { 0 } else { directors };
         (survives, there - needed, set.len(), -crowd, directors)
     }
 
-    /// The best there is for living members to vote in: among all odd sets.
+    /// The best score among all odd sets of live members.
     fn best(&self) -> (bool, i64, usize, i64, usize) {
         let alive: Vec<&NodeRecord> = self.nodes.values().filter(|node| self.alive.contains(&node.id)).collect();
         let most = most_voters(self.nodes.len());
@@ -228,7 +228,7 @@ fn minutes(minutes: u64) -> Duration {
 const SEVEN: [&str; 7] = ["d1", "d2", "d3", "r4", "r5", "r6", "r7"];
 
 #[test]
-fn voters_killed_one_by_one_leave_a_majority_down_to_three_of_seven() {
+fn majority_survives_losing_four_of_seven_slowly() {
     let mut world = World::of(&SEVEN);
     world.pass(minutes(2));
     assert_eq!(world.ids(), [1, 2, 3, 4, 5]);
@@ -238,10 +238,10 @@ fn voters_killed_one_by_one_leave_a_majority_down_to_three_of_seven() {
         world.pass(minutes(3));
         assert!(world.has_majority() && world.leader.is_some(), "after {kills}: {:?}", world.ids());
     }
-    assert_eq!(world.ids(), [5, 6, 7], "the living three");
+    assert_eq!(world.ids(), [5, 6, 7], "the three survivors");
     world.kill(5);
     world.pass(minutes(3));
-    assert!(world.has_majority(), "even one more");
+    assert!(world.has_majority(), "one more failure is tolerated");
     for id in [1, 2, 3, 4, 5] {
         world.alive.insert(NodeId(id));
         world.pass(minutes(3));
@@ -251,8 +251,8 @@ fn voters_killed_one_by_one_leave_a_majority_down_to_three_of_seven() {
 }
 
 #[test]
-fn killing_in_any_order_with_minutes_between_never_costs_the_majority() {
-    // Every order in which four of seven die: 840.
+fn majority_survives_slow_failures_in_any_order() {
+    // All 840 orders in which four of seven nodes can fail.
     let orders = (0..7_u64.pow(4)).map(|n| [n % 7 + 1, n / 7 % 7 + 1, n / 49 % 7 + 1, n / 343 % 7 + 1]);
     let mut counted = 0;
     for order in orders.filter(|order| order.iter().collect::<BTreeSet<_>>().len() == 4) {
@@ -269,7 +269,7 @@ fn killing_in_any_order_with_minutes_between_never_costs_the_majority() {
 }
 
 #[test]
-fn a_flapping_node_changes_the_voters_a_few_times_not_all_day() {
+fn flapping_node_changes_voters_rarely() {
     for (words, half) in [
         (["d1", "d2", "r3", "r4", "r5", "r6", "r7"], 20),
         (["d1", "d2", "r3", "r4", "r5", "r6", "r7"], 65),
@@ -291,7 +291,7 @@ fn a_flapping_node_changes_the_voters_a_few_times_not_all_day() {
 }
 
 #[test]
-fn a_node_that_restarts_within_the_minute_changes_nothing() {
+fn restart_within_a_minute_changes_nothing() {
     let mut world = World::of(&SEVEN);
     world.pass(minutes(2));
     let before = world.changes.len();

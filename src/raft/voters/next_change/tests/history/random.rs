@@ -1,4 +1,4 @@
-//! Random histories of members that die, return, leave and join.
+//! Random histories of members that fail, return, leave and join.
 
 use super::*;
 use proptest::prelude::*;
@@ -23,7 +23,7 @@ fn event() -> impl Strategy<Value = (Event, u64)> {
 
 fn word(id: usize, director: bool, zone: u8) -> String {
     let role = if director { 'd' } else { 'r' };
-    // Zones 0 and 1 are none.
+    // 0 and 1 mean no zone.
     if zone < 2 { format!("{role}{id}") } else { format!("{role}{id}@z{zone}") }
 }
 
@@ -52,15 +52,15 @@ impl World {
     }
 
     fn record(&self, id: &NodeId) -> &NodeRecord {
-        self.nodes.values().find(|node| node.id == *id).expect("voters are members when all has come to rest")
+        self.nodes.values().find(|node| node.id == *id).expect("all voters are members once the cluster is stable")
     }
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(150))]
-    /// No step costs the majority (asserted at each), steps come to rest, and then the voters are the best that can be had.
+    /// No step loses the majority, the changes converge, and the final voters are optimal.
     #[test]
-    fn whatever_happens_the_voters_come_to_rest_at_their_best(
+    fn voters_converge_to_the_best_set(
         nodes in proptest::collection::vec((any::<bool>(), 0_u8..5), 1..9),
         events in proptest::collection::vec(event(), 0..14),
         all_return: bool,
@@ -76,11 +76,11 @@ proptest! {
         if all_return {
             world.alive.extend(world.nodes.values().map(|node| node.id).collect::<Vec<_>>());
         }
-        // Longer than anybody's probation.
+        // Longer than the maximum probation.
         world.pass_by(minutes(45), 2 * LONG_TICK);
         let changes = world.changes.len();
         world.pass_by(minutes(30), 2 * LONG_TICK);
-        prop_assert_eq!(world.changes.len(), changes, "no rest: {:?}", world.changes);
+        prop_assert_eq!(world.changes.len(), changes, "not converged: {:?}", world.changes);
         prop_assert!(changes <= 12 * (nodes.len() + events.len()));
         if world.leader.is_none() {
             return Ok(());
@@ -92,7 +92,7 @@ proptest! {
             prop_assert_eq!(world.members.addresses.len(), world.nodes.len());
         } else if world.voters().iter().all(|id| world.nodes.values().any(|node| node.id == *id)) {
             let voters: Vec<&NodeRecord> = world.voters().iter().map(|id| world.record(id)).collect();
-            // With some dead, at least nobody dead votes while a living member could.
+            // With failed nodes, no dead node votes while a live member could replace it.
             let dead_votes = voters.iter().any(|node| !world.alive.contains(&node.id));
             let (idle, zoned) = (
                 world.nodes.values().filter(|node| world.alive.contains(&node.id) && !world.voters().contains(&node.id)).count(),
