@@ -83,7 +83,7 @@ exercise() {
 
 sysctls() { on "$1" sysctl -e net.ipv4.conf.{all,lo}.arp_{ignore,announce} net.ipv4.vs.{expire_nodest_conn,conn_reuse_mode}; }
 
-# describe STATE HOST: keeps what the release says about its state.
+# describe STATE HOST: saves the release's own report of its state.
 describe() {
   local folder=$out/states/$1-$2
   mkdir -p "$folder"

@@ -1,5 +1,6 @@
 #!/bin/bash
-# A real server whose agent stops keeps the VIP on lo and goes on serving; a director whose agent stops lets the VIP go.
+# A real server keeps the VIP on lo and keeps serving when its agent stops. A director releases the
+# VIP when its agent stops.
 # lab: --gate --both-kernels
 . "$(dirname "$0")/lib.sh"
 

@@ -1,9 +1,11 @@
 #!/bin/bash
-# As many servers as may be checked are down at once, and come back: how soon the verdicts are committed and in the directors' kernels, and whether the cluster's leader stays.
-# lab: --cluster none --memory 3072 --timeout 1800 --rarely -- three observers ask sixteen thousand servers every second
+# The maximum number of checked servers fails at once, then recovers. Measures how soon the verdicts
+# are committed and reach IPVS, and checks that the Raft leader does not change.
+# lab: --cluster none --memory 3072 --timeout 1800 --rarely -- three checkers probe 16,000 servers every second
 . "$(dirname "$0")/lib.sh"
 
-# All are addresses of r1, behind it, which has no agent. They are in no director's network, so that none can ask for the way back of their answers.
+# All servers are addresses routed to r1, which runs no agent. They are outside the directors'
+# subnets, so no director probes the NAT return path.
 SERVICES=16 SERVERS=1024
 vips_alone >"$SCRATCH/none.toml"
 {
@@ -23,21 +25,22 @@ on d1 lvs-agent apply "$SCRATCH/all.toml" >/dev/null || give_up "it is not appli
 
 count() { on "$1" grep -c '^  -> 0A01' /proc/net/ip_vs; }
 all_in() { [ "$(count "$1")" = $((SERVICES * SERVERS)) ]; }
-# One server of each service stays, so that a check that is wrong empties no pool.
+# One server per service stays in rotation, so that a wrong check cannot empty a pool.
 all_out() { [ "$(count "$1")" = $SERVICES ]; }
 leader() { status d1 .cluster.leader; }
 POLL=0.5 expect "both directors have all servers" wait_until 90 both all_in
-# Of what other observers find up d1 hears no more than that: a bit for each server.
+# Other checkers report healthy servers to d1 as a bitmap, without a reason text.
 bits() { [ "$(on d1 lvs-agent status --service s0 --json | jq '[.services[0].servers[].votes[] | select(.state == "up" and .reason == "passed")] | length')" -gt $SERVERS ]; }
 POLL=0.5 expect "d1 has the votes of the others" wait_until 60 bits
 led=$(leader)
-# committed: for how many servers the leader has committed verdicts since `mark`, and when it did so last.
+# committed: prints the number of verdicts committed since `mark`, and the time of the last commit.
 committed() {
   local log=$LVS_LAB_LOG/$led.agent.log
   tail -n +$((${MARK[$log]} + 1)) "$log" | awk '/verdicts committed/ { at = $1; sub(/.*servers=/, ""); servers += $1 } END { print servers + 0, at }'
 }
 all_committed() { [ "$(committed | cut -d ' ' -f 1)" -ge $((SERVICES * SERVERS)) ]; }
-# changes NAME FAULT KERNELS: the fault changes the verdict on each server once, and all of that is committed and in both kernels within 5 s.
+# changes NAME FAULT KERNELS: FAULT flips each server's verdict once. All changes must be committed
+# and in both kernels within 5 s.
 changes() {
   local begun now servers at
   mark

@@ -1,9 +1,11 @@
 #!/bin/bash
-# What agents that have nothing to do cost in processor time, wake-ups and memory, of 6 nodes and of 30, with a VIP held by lease; beside them keepalived.
-# lab: --rarely --as-packaged --kernel none --time real --cluster none --real-servers 28 --timeout 300 -- thirty agents run, in real time: on this machine's own kernel, since in virtual time computing takes no time
+# CPU time, wake-ups and memory of idle agents in clusters of 6 and 30 nodes with one leased VIP,
+# compared with keepalived.
+# lab: --rarely --as-packaged --kernel none --time real --cluster none --real-servers 28 --timeout 300 -- thirty agents run in real time on the host kernel, because virtual time does not count CPU time
 . "$(dirname "$0")/lib.sh"
 
-# join_all TOKEN HOST…: starts their agents and has them join, eight at once. Thirty agents keep a small machine busy: who is not in after the first time tries again.
+# join_all TOKEN HOST…: starts the agents and joins them, eight at a time. Thirty agents overload a
+# small machine, so a failed join is retried once.
 join_all() {
   local token=$1 host
   shift
@@ -18,8 +20,9 @@ join_all() {
 join() { on "$1" lvs-agent join 10.0.0.11 --token "$2" >"$SCRATCH/join.$1" 2>&1; }
 settled() { [ "$(status d1 '[([.nodes[] | select(.reachable)] | length), (.cluster.voters | length)] | @csv')" = "$1,3" ]; }
 
-# has_keepalived NAME LINE…: keepalived on the client, with one VRRP instance that holds an address; the lines say how often it announces that.
-# Its checkers want IPVS: where this kernel has none, there is only the VRRP process and the one that looks after it.
+# has_keepalived NAME LINE…: runs keepalived on the client with one VRRP instance. The lines set its
+# advertisement interval. Its checkers need IPVS; without it only the VRRP process and its parent
+# run.
 has_keepalived() {
   local name=$1 checkers=''
   shift
@@ -39,13 +42,14 @@ keepalived_holds() { on c ip -o addr show dev eth0 | grep -q ' 10.0.0.200/32 '; 
 end_keepalived() { kill "$(cat "$SCRATCH/$1.pid")" && wait_until 10 not keepalived_holds; }
 keepalived_pids() { local parent && parent=$(cat "$SCRATCH/$1.pid") && echo "$parent" && pgrep -P "$parent"; }
 
-# spent PID: processor time in us, and how often its threads have waited for something and were woken. Its threads live as long as it does.
+# spent PID: prints CPU time in microseconds and the number of wake-ups. Assumes that no thread
+# exits before the process does.
 spent() {
   echo "$(awk '{ ns += $1 } END { printf "%d", ns / 1000 }' /proc/"$1"/task/*/schedstat)" \
     "$(awk '$1 == "voluntary_ctxt_switches:" { n += $2 } END { print n }' /proc/"$1"/task/*/status)"
 }
 declare -A CPU=() WOKEN=() RSS=() OWN=() NODES=() GOAL=()
-# goals CLASS MS WAKEUPS RSS: "-" where there is none.
+# goals CLASS MS WAKEUPS RSS: "-" means no goal.
 goals() { GOAL[$1]="$2 $3 $4"; }
 read_all() { # SIGN
   local class host pid cpu woken
@@ -61,15 +65,17 @@ read_memory() {
     OWN[$class]=$((${OWN[$class]:-0} + $(own_kb "$pid" "$class")))
   done <"$SCRATCH/classes"
 }
-# own_kb PID CLASS: what a process has in memory that is not its program's. keepalived's processes share that, hence the kernel's word on each one's part of it.
-# The kernel's word on ours would count the program as shared by the agents of all nodes.
+# own_kb PID CLASS: memory that is not mapped from the executable. keepalived's processes share such
+# memory, so PSS is used for them. PSS would be too low for the agent, because all nodes share one
+# executable here.
 own_kb() {
   case $2 in
   keepalived*) awk '$1 == "Pss:" { print $2 }' "/proc/$1/smaps_rollup" ;;
   *) awk '$1 == "RssAnon:" { print $2 }' "/proc/$1/status" ;;
   esac
 }
-# measure SECONDS: of the lines "CLASS HOST PID" in $SCRATCH/classes; prints a figure for each class and node, and keeps a line of the table.
+# measure SECONDS: measures the processes listed as "CLASS HOST PID" in $SCRATCH/classes. Prints
+# per-node figures for each class and appends a row to the table.
 measure() {
   local begun now class name value ms wakeups rss
   now_ms begun
@@ -81,7 +87,7 @@ measure() {
   for class in $(cut -d ' ' -f 1 "$SCRATCH/classes" | sort -u); do
     NODES[$class]=$(awk -v class="$class" '$1 == class { print $2 }' "$SCRATCH/classes" | sort -u | wc -l)
     read -r ms wakeups rss <<<"${GOAL[$class]:-- - -}"
-    # Tenths, since some of them take less than a millisecond.
+    # In tenths, because some processes use less than 1 ms per second.
     value=$((CPU[$class] * 10 / (now - begun) / NODES[$class]))
     figure "${class}_ms_per_s" "$((value / 10)).$((value % 10))$(of_goal "$ms")"
     figure "${class}_wakeups_per_s" "$((WOKEN[$class] * 1000 / (now - begun) / NODES[$class]))$(of_goal "$wakeups")"
@@ -93,7 +99,7 @@ measure() {
 }
 of_goal() { [ "$1" = - ] || echo " (goal $1)"; }
 has_leader() { [ "$(status d1 '.cluster.leader // ""')" != "" ]; }
-# What each agent's processes are. A suffix tells classes of the large cluster apart.
+# Assigns each agent process to a class. The suffix marks the classes of the large cluster.
 classify() { # SUFFIX HOST…
   local suffix=$1 leader voters holder class
   shift
@@ -120,13 +126,14 @@ expect "the agent of d1 answers" wait_until 30 answers d1
 on d1 lvs-agent init >"$SCRATCH/init" 2>&1 || { cat "$SCRATCH/init" && give_up "no cluster"; }
 join_all "$(token d1 --roles director)" d2
 join_all "$(token d1 --roles real-server --uses 4)" r1 r2 r3 r4
-# A cluster without services wants no IPVS, so that its VIP is held on any kernel. What rules cost is not counted.
+# A cluster without services needs no IPVS, so this runs on any kernel. The cost of services is not
+# measured.
 printf '%s\n' '[[vip]]' 'name = "web"' "addresses = [\"$VIP\"]" 'interface = "eth0"' >"$SCRATCH/vip.toml"
 on d1 lvs-agent apply "$SCRATCH/vip.toml" || give_up "the VIP is not applied"
 expect "the VIP is held" wait_until 10 held
-expect "all six are heard and three vote" wait_until 60 settled 6
+expect "all six are reachable and three vote" wait_until 60 settled 6
 has_keepalived keepalived_1s '  advert_int 1'
-# What a joining leaves to do is done within a few seconds. Every minute a worker lets go of what it has of its program and does not run.
+# Work caused by joins ends within seconds. Once a minute a worker drops its unused code pages.
 sleep 62
 classify '' d1 d2 r1 r2 r3 r4
 for pid in $(keepalived_pids keepalived_1s); do echo "keepalived_1s c $pid"; done >>"$SCRATCH/classes"
@@ -140,7 +147,7 @@ end_keepalived keepalived_1s
 many=$(seq -f 'r%.0f' 5 28)
 # shellcheck disable=SC2086
 join_all "$(token d1 --roles real-server --uses 24)" $many
-expect "all thirty are heard and three vote" wait_until 90 settled 30
+expect "all thirty are reachable and three vote" wait_until 90 settled 30
 has_keepalived keepalived_50ms '  version 3' '  advert_int 0.05'
 sleep 4
 # shellcheck disable=SC2086
@@ -152,8 +159,8 @@ end_keepalived keepalived_50ms
 echo
 printf '%-22s %5s %4s %7s %4s %7s %6s %7s\n' '' ms/s goal wakes/s goal rss_kB goal own_kB
 cat "$SCRATCH/table"
-echo "ms/s: processor time of the process on each node; rss: what is in memory for it; own: the same without the program's file, which worker and guard share"
-echo "(of keepalived: with the file, each part once). A node's agent takes the worker's rss and the guard's own."
+echo "ms/s: CPU time per node; rss: resident memory; own: rss without the executable, which worker and guard share"
+echo "(keepalived: PSS, including the executable). An agent's total is the worker's rss plus the guard's own."
 figure agent_memory_kb $((RSS[worker] / NODES[worker] + OWN[guard_with_vip]))
 figure keepalived_memory_kb "${OWN[keepalived_1s]}"
-expect "nobody panicked" no_panic
+expect "no agent panicked" no_panic

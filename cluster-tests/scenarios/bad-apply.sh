@@ -1,5 +1,7 @@
 #!/bin/bash
-# apply of a bad file: refused whole, with the file and line of every error; nothing is disturbed. Of a doubtful one: warned of, refused by --strict; what comes of it is said with its cause, once.
+# An invalid cluster file is rejected as a whole, with the file and line of every error, and traffic
+# is unaffected. A suspicious file causes warnings and fails --strict; once applied, its effects are
+# reported once, with their cause.
 # lab: --gate --real-too
 . "$(dirname "$0")/lib.sh"
 
@@ -19,14 +21,14 @@ expect "the wrong address is named with its place" grep -q "bad.toml:$wrong_addr
 echo 'this is [not toml' >"$SCRATCH/worse.toml"
 expect "a file that is no TOML is refused" not on d1 lvs-agent apply "$SCRATCH/worse.toml"
 expect "a file that is not there is refused" not on d1 lvs-agent apply "$SCRATCH/none.toml"
-# wrong NAME WORDS FILE [OPTION…]: plan, plan --offline and apply say the same, with the place, and end with 2.
+# wrong NAME WORDS FILE: plan, plan --offline and apply all print WORDS and exit 2.
 wrong() {
   local how
   for how in "plan --offline" plan apply; do
     # shellcheck disable=SC2086
     on d1 lvs-agent $how "$3" >"$SCRATCH/out" 2>&1
     expect_eq "the exit code of $how of $1" $? 2
-    expect "$how of $1 says so with its place" grep -qF -- "$2" "$SCRATCH/out"
+    expect "$how of $1 reports the error with its position" grep -qF -- "$2" "$SCRATCH/out"
   done
 }
 : >"$SCRATCH/empty.toml"
@@ -36,19 +38,21 @@ wrong "a check without its service" "check.toml:$(grep -n '^\[check\]' "$SCRATCH
 echo '{"vip": [{"name": "web"}]}' >"$SCRATCH/rules.json"
 wrong "JSON" "rules.json:1:1: this is JSON, and a cluster file is TOML: \`lvs-agent export\` writes one" "$SCRATCH/rules.json"
 sleep 2
-expect_eq "the rules of d1" "$(on d1 ipvsadm -Sn)" "$before"
+expect_eq "the IPVS table of d1" "$(on d1 ipvsadm -Sn)" "$before"
 expect_eq revision "$(status d1 .cluster.revision)" "$revision"
 join_line probe
 expect_eq failed "$(value failed "$LINE")" 0
 
-# The directors' kernel package has every scheduler but one: a list of modules is laid over the machine's own files, which have none.
+# Simulate a kernel package that lacks one scheduler, by overlaying a module list. The machine has
+# none of its own.
 list=$SCRATCH/lib/modules/$(uname -r)
 mkdir -p "$list"
 for module in ip_vs_{rr,wrr,lc,wlc,lblc,lblcr,dh,sh,sed,nq,fo,ovf,twos} ipip ip_gre fou; do
   echo "kernel/net/$module.ko.xz:"
 done >"$list/modules.dep"
 
-# The lab's agent.toml says that a single VIP network is eth0 on its node, however it is called. Without that the cluster file's name counts.
+# The lab's agent.toml overrides the VIP interface with eth0. Remove that, so that the name in the
+# cluster file applies.
 for director in d1 d2; do
   on "$director" sed -i '/^interface = /d' /etc/lvs-agent/agent.toml
   on "$director" mount -t overlay overlay -o "lowerdir=$SCRATCH/lib:/usr/lib" /usr/lib || give_up "no list of modules on $director"
@@ -60,7 +64,8 @@ sed 's/^scheduler = .*/scheduler = "mh"/' "$LVS_LAB_CLUSTER" >"$SCRATCH/mh.toml"
 warned_of_module() { on d1 lvs-agent plan "$SCRATCH/mh.toml" 2>&1 | grep -q "needs the kernel module ip_vs_mh, which d1, d2 cannot load; install the package"; }
 expect "plan warns of a scheduler that the directors' kernels lack" wait_until 5 warned_of_module
 
-# Files that are legal and hardly meant. ended CODE CMD…: how it ends; what it says on stderr is kept in $SCRATCH/warned.
+# Valid but suspicious files. ended CODE CMD…: expects this exit code, and saves stderr in
+# $SCRATCH/warned.
 ended() {
   local code=0
   "${@:2}" >"$SCRATCH/out" 2>"$SCRATCH/warned" || code=$?
@@ -73,9 +78,9 @@ sed -e 's/^interface = .*/interface = "eth9"/' -e 's/^address = "10.0.0.23"/addr
 sed -e 's/^addresses = .*/addresses = ["10.0.0.21"]/' -e 's/^address = "10.0.0.21"/address = "10.0.0.99"/' "$LVS_LAB_CLUSTER" >"$taken"
 first=$(holder)
 all_known() { on "$1" lvs-agent plan "$nowhere" >"$SCRATCH/out" 2>&1 && ! grep -q "it is not known" "$SCRATCH/out"; }
-for host in d1 d2 r2; do expect "$host knows what interfaces there are" wait_until 5 all_known $host; done
+for host in d1 d2 r2; do expect "$host knows all nodes' interfaces" wait_until 5 all_known $host; done
 ended 0 on r2 lvs-agent plan "$LVS_LAB_CLUSTER"
-expect_eq "what there is to be warned of in the lab's own file" "$(cat "$SCRATCH/warned")" ""
+expect_eq "warnings for the lab's own file" "$(cat "$SCRATCH/warned")" ""
 ended 0 on r2 lvs-agent plan "$taken"
 warned "vip web: 10.0.0.21 is the address of r1,"
 warned "server http/r1: no member of the cluster is at 10.0.0.99,"
@@ -94,29 +99,29 @@ expect_eq "the holder after refusals" "$(holder)" "$first"
 expect_eq "the warnings in json" "$(on d1 lvs-agent plan --json "$nowhere" | jq -r '[.warnings[].warning] | join(" ")')" \
   "no-director-has-interface server-is-no-member"
 
-# Without --strict it is done as it is written, and everybody says why the VIP is nowhere: once.
+# Without --strict the file is applied. Every node reports why the VIP is down, and logs it once.
 mark
 ended 0 on d1 lvs-agent apply "$nowhere"
 warned "server http/r3: no member of the cluster is at 10.0.0.99,"
 unheld="no node holds VIP group web: d1: no interface eth9; d2: no interface eth9"
 says_why() { [ "$(status "$1" '.conditions[] | select(.code == "vip_unheld") | .message')" = "$unheld" ]; }
-expect "a director says why nobody holds the VIP" wait_until 5 says_why d2
-expect "a real server says it too" wait_until 5 says_why r1
+expect "a director reports why the VIP is unheld" wait_until 5 says_why d2
+expect "a real server reports it too" wait_until 5 says_why r1
 sleep 20
 lines() { tail -n +$((${MARK[$LVS_LAB_LOG/$2.agent.log]} + 1)) "$LVS_LAB_LOG/$2.agent.log" | grep -E "WARN|ERROR" | grep -c "$1"; }
 for director in d1 d2; do
   expect_eq "lines in the log of $director" "$(lines 'no such interface.*eth9' "$director")" 1
   expect_eq "with the critical condition" "$(lines eth9 "$director")" 2
 done
-# The interface comes, without a carrier at first: it takes no VIP, which is said.
+# The interface appears, at first without carrier. It gets no VIP, and status reports why.
 on d2 ip link add eth9 type veth peer name eth8
 no_carrier() { [ "$(status "$1" '.conditions[] | select(.code == "vip_unheld") | .message')" = "no node holds VIP group web: d1: no interface eth9; d2: its interface eth9 is set down" ]; }
-expect "an interface that is down takes no VIP, and that is said" wait_until 5 no_carrier r1
+expect "an interface that is down gets no VIP, and status reports it" wait_until 5 no_carrier r1
 on d2 ip link set eth8 up
 on d2 ip link set eth9 up
 expect "the VIP is held once the interface is up" wait_until 5 holds d2
-expect "status says that d1 could not take it over" grep -q "d1 has no eth9, it has .*eth0" <(status r1 '.problems[]')
+expect "status reports that d1 could not take it over" grep -q "d1 has no eth9, it has .*eth0" <(status r1 '.problems[]')
 ended 0 on d1 lvs-agent apply "$LVS_LAB_CLUSTER"
 expect "the cluster serves again" wait_until 10 serves
-expect "all rules go where that is said" said on d1 lvs-agent apply --prune "$SCRATCH/empty.toml"
+expect "--prune applies an empty file" said on d1 lvs-agent apply --prune "$SCRATCH/empty.toml"
 expect_eq "the VIP groups that are left" "$(status d1 '.vips | length')" 0

@@ -1,17 +1,18 @@
 #!/bin/bash
-# The fence is renewed without transactions under a firewall that drops by default, comes back after a flush or a restored ruleset, and still stops a dead guard's VIP.
+# The fence is renewed without nftables transactions under a default-drop firewall. It is restored
+# after a flush or a ruleset reload, and still blocks a dead guard's VIP.
 # lab: --both-kernels --packages nft:nftables,iptables-nft:iptables
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/nftables.sh"
 
 V6=2001:db8::100
 for host in c d1 d2; do has_v6 $host; done
-# A second group, of IPv6 and without services.
+# A second VIP group: IPv6, without services.
 { cat "$LVS_LAB_CLUSTER" && printf '[[vip]]\nname = "six"\naddresses = ["%s"]\ninterface = "eth0"\n' $V6; } >"$SCRATCH/rules.toml"
 expect "the cluster serves" wait_until 20 serves
 active=$(holder) standby=$(other "$(holder)")
 on "$active" nft list ruleset >"$SCRATCH/old.nft"
-on d1 lvs-agent apply "$SCRATCH/rules.toml" >/dev/null || give_up "the rules are not applied"
+on d1 lvs-agent apply "$SCRATCH/rules.toml" >/dev/null || give_up "the configuration is not applied"
 six_is_on() { ip -n "$1" -o addr show dev eth0 | grep -q " $V6/"; }
 holds_six() { six_is_on "$active"; }
 wait_until 10 eval 'six_is_on d1 || six_is_on d2' && sleep 3
@@ -21,7 +22,8 @@ expect "$active holds both groups" wait_until 10 holds_six
 answers_neighbours() {
   on c ip -6 neigh flush dev eth0 && on c ping -c 1 -W 1 $V6 >/dev/null && on c arping -q -c 1 -w 1 -I eth0 "$VIP"
 }
-# quiet WHEN SECONDS: address lifetimes are refreshed meanwhile, too.
+# quiet WHEN SECONDS: expects no nftables transaction for SECONDS, which also covers refreshes of
+# address lifetimes.
 quiet() {
   local before && before=$(generation "$active")
   sleep "$2"
@@ -50,7 +52,7 @@ quiet "at rest" 5
 mark
 expect "a firewall replaces the ruleset" on "$active" nft -f "$SCRATCH/firewall.nft"
 fenced_again "flush ruleset"
-expect "the log says so" logged "table lvs-agent was removed or changed" "$active"
+expect "the log reports it" logged "table lvs-agent was removed or changed" "$active"
 quiet "behind default-drop policies" 2
 
 printf '*filter\n:INPUT DROP\n:FORWARD DROP\n:OUTPUT DROP\n-A INPUT -i eth0 -j ACCEPT\n-A OUTPUT -o eth0 -j ACCEPT\nCOMMIT\n' >"$SCRATCH/iptables"
@@ -104,4 +106,4 @@ join_line watch
 expect_eq "directors with the address" "$(value holders_max "$LINE")" 2
 expect_eq "directors that answer ARP" "$(value arp_macs_max "$LINE")" 1
 expect "$standby holds the VIP" wait_until 5 holds "$standby"
-expect "nobody panicked" no_panic
+expect "no agent panicked" no_panic

@@ -1,12 +1,14 @@
 #!/bin/bash
-# Checks of several kinds, asked by the agents of a cluster: each finds servers that are well, and each names what is wrong. A server by UDP that ends is out at once.
+# Several check types run in a cluster. Each passes on healthy servers and gives the reason when it
+# fails. A UDP server that exits is out of rotation at once.
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/spread.sh"
 
 expect "the cluster serves" wait_until 20 serves
 verdicts() { [ "$(status d1 "[.services[0].servers[] | select(.verdict == \"$1\")] | length")" = 3 ]; }
 told() { on d1 lvs-agent explain r1 | grep -qE -- "$1"; }
-# kind NAME WORDS GOOD BAD: all servers are up by the one check, and down by the other, for a reason with these words.
+# kind NAME WORDS GOOD BAD: all servers are up with check GOOD, and down with check BAD for a reason
+# that matches WORDS.
 kind() {
   local which
   for which in "up:$3" "down:$4"; do
@@ -19,13 +21,13 @@ kind() {
     said on d1 lvs-agent apply "$SCRATCH/kind.toml" || return
     expect "$1: all servers are ${which%%:*}" wait_until 15 verdicts "${which%%:*}"
   done
-  expect "$1: the reason is told" wait_until 5 told "$2"
+  expect "$1: the reason is reported" wait_until 5 told "$2"
 }
 kind ping 'timeout after 500 ms in ping' 'type = "ping"' 'type = "ping"\nconnect_address = { r1 = "10.0.0.91", r2 = "10.0.0.92", r3 = "10.0.0.93" }'
 kind http 'body' 'type = "http"\npath = "/"\nbody = "r[123]"' 'type = "http"\npath = "/"\nbody = "^nothing like it$"'
 kind steps 'waiting for "\^SSH-"; the answer is' 'type = "tcp"\nsteps = [{ send = "GET / HTTP/1.0\\r\\n\\r\\n" }, { expect = "^HTTP/1" }]' 'type = "tcp"\nsteps = [{ send = "GET / HTTP/1.0\\r\\n\\r\\n" }, { expect = "^SSH-" }]'
 
-# A file tells state and weight, and is read long before its interval is over.
+# A file check sets state and weight. Changes are noticed without waiting for the interval.
 TOLD=/run/check-kinds
 mkdir -p $TOLD
 echo -1 >$TOLD/all
@@ -36,7 +38,8 @@ expect "file: all servers are up without files" wait_until 15 verdicts up
 expect "file: and in" wait_until 15 both sends_to_all
 weight() { on "$1" ipvsadm -Ln | awk -v server="$(address r1):80" '$1 == "->" && $2 == server { print $4 }'; }
 weighs() { [ "$(weight "$1")" = "$2" ]; }
-# told_at_once NUMBER WEIGHT: r1 has this weight on both directors, none where it is out, within a second.
+# told_at_once NUMBER WEIGHT: writes NUMBER to r1's file. Within a second r1 has WEIGHT on both
+# directors (empty: out of rotation).
 told_at_once() {
   if [ -n "$1" ]; then echo "$1" >$TOLD/r1; else rm $TOLD/r1; fi
   expect "file: '$1' for r1" wait_until 5 both weighs "$2"
@@ -46,7 +49,7 @@ told_at_once 9 9
 told_at_once -1 ""
 told_at_once 5 5
 told_at_once "" 1
-# A directory that takes the place of the one that was watched is watched from then on.
+# If the watched directory is replaced, the new one is watched.
 mkdir $TOLD.next
 echo 7 >$TOLD.next/r1
 mv $TOLD $TOLD.former
@@ -55,8 +58,9 @@ expect "file: '7' for r1 by another directory" wait_until 5 both weighs 7
 expect_le "ms until another directory counts" "$WAITED" 2500
 told_at_once 3 3
 
-# A server with its own port and expected answer, whose service's check fails everywhere; then two checks for all, of which the second fails.
-pool() { # CHECKS OWN: those of the service, and r1's own.
+# One server overrides the port and body of a service check that fails everywhere. Then all servers
+# get two checks, of which the second fails.
+pool() { # CHECKS OWN: the service's checks, and r1's override.
   printf '[[vip]]\nname = "web"\naddresses = ["%s"]\ninterface = "eth0"\n' "$VIP"
   printf '[[service]]\nname = "http"\nvip = "web"\nport = 80\nscheduler = "rr"\n%b\n' "$1"
   for n in 1 2 3; do printf '[[service.server]]\nname = "r%d"\naddress = "10.0.0.2%d"\n%s\n' $n $n "$([ $n = 1 ] && echo "$2")"; done
@@ -72,12 +76,13 @@ expect "two checks: the reason names the one that fails" wait_until 15 votes_say
 expect "two checks: one that fails is enough" verdicts_are "up down down"
 said on d1 lvs-agent check "$SCRATCH/both.toml" r2
 expect "the command check makes both" grep -qE '^http/r2 +10.0.0.22:80 +passed .*check 1 \(http\)' "$SCRATCH/said"
-expect "and tells which one fails" grep -qE "^ +check 2 \(tcp\): connection refused" "$SCRATCH/said"
+expect "check names the one that fails" grep -qE "^ +check 2 \(tcp\): connection refused" "$SCRATCH/said"
 sed -i 's/^port = 9$/port = 7/' "$SCRATCH/both.toml"
 said on d1 lvs-agent apply "$SCRATCH/both.toml"
-expect "two checks: who passes both is up" wait_until 15 verdicts_are "up up up"
+expect "two checks: a server that passes both is up" wait_until 15 verdicts_are "up up up"
 
-# To port 7 a way leads that passes only what comes from 10.9.0.0/24, leaves by eth0 and has the mark. The client, to which all else is sent, drops it.
+# Port 7 is routed only for packets from 10.9.0.0/24 that leave by eth0 with the mark. All others go
+# to the client, which drops them.
 for host in d1 d2 r1 r2 r3; do
   on $host ip addr add "10.9.0.$(address $host | cut -d . -f 4)/24" dev eth0
   on $host ip rule add from 10.9.0.0/24 oif eth0 fwmark 9 ipproto tcp dport 7 lookup main pref 100
@@ -87,12 +92,12 @@ done
 OWN_WAY='type = "tcp"\nport = 7\nbind = "10.9.0.0/24"\ninterface = "eth0"'
 kind way 'timeout after 500 ms in connect' "$OWN_WAY\nmark = 9" "$OWN_WAY"
 
-# Of a server by UDP that ends its own agent tells, long before anybody asks it again.
+# The local agent reports that a UDP server has exited, long before the next probe.
 for server in r1 r2 r3; do start answer-$server on $server perl "$SCRATCH/answer.pl" $server udp,0.0.0.0,5300; done
 sleep 0.5
 pool '[service.check]\ntype = "udp"\ninterval = "10s"\nsteps = [{ send = "?" }, { expect = "^r[123]" }]' '' | sed 's/^port = 80$/protocol = "udp"\nport = 5300/' >"$SCRATCH/udp.toml"
 said on d1 lvs-agent apply "$SCRATCH/udp.toml"
-# Until then verdicts are those of the former check.
+# Wait until the verdicts of the previous check are gone.
 sleep 1
 expect "udp: all servers are up" wait_until 15 verdicts up
 expect "udp: and in" wait-pool r1 d1 d2 --within 10
@@ -101,6 +106,6 @@ end answer-r1
 expect "udp: a server that has ended is out" wait-pool r1 d1 d2 --out --within 20
 now_ms NOW
 expect_le udp.isolated_ms $((NOW - BEGUN)) 100
-expect "udp: the reason is told" wait_until 5 told 'no process listens at 10\.0\.0\.21:5300'
+expect "udp: the reason is reported" wait_until 5 told 'no process listens at 10\.0\.0\.21:5300'
 end answer-r2 answer-r3
 no_panic

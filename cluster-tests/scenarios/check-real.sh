@@ -1,13 +1,15 @@
 #!/bin/bash
-# Thirteen servers of Debian's packages and MySQL 8.4 are asked by `lvs-agent check`, in 35 ways: well, closed, with another answer, with the certificate of a strange CA, silent, slow. Each result is right, and says why.
+# `lvs-agent check` runs 35 check variants against thirteen Debian servers and MySQL 8.4: healthy,
+# port closed, wrong response, untrusted CA, hung and slow. Each gives the right result and reason.
 # lab: --rarely --kernel none --time real --cluster none --real-servers 1 --mysql --packages nginx:nginx,unbound:unbound,postfix:postfix,/usr/lib/dovecot/imap:dovecot-imapd,/usr/lib/dovecot/pop3:dovecot-pop3d,slapd:slapd,freeradius:freeradius,redis-server:redis-server,pg_ctlcluster:postgresql,mariadbd:mariadb-server,vsftpd:vsftpd,kamailio:kamailio,leafnode:leafnode,etcd:etcd-server,openssl:openssl -- thirteen servers are installed from Debian
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/real-servers.sh"
 
 crash-web r1
-servers_begin || give_up "the servers do not start: $SERVER_LOG says why"
+servers_begin || give_up "the servers do not start: $SERVER_LOG reports why"
 
-# A cluster file for each time at which servers are asked, and in NAME.wanted what each check is to say: SERVICE RESULT WORDS (an extended regular expression).
+# One cluster file per phase. NAME.wanted lists the expected results as SERVICE RESULT WORDS (an
+# extended regular expression).
 for file in now silent slow; do printf '[[vip]]\nname = "web"\naddresses = ["%s"]\ninterface = "eth0"\n' "$VIP" >"$SCRATCH/$file.toml"; done
 PORT=1000
 ask() { # FILE SERVICE TIMEOUT RESULT WORDS PORT CHECK
@@ -19,7 +21,8 @@ ask() { # FILE SERVICE TIMEOUT RESULT WORDS PORT CHECK
   } >>"$SCRATCH/$1.toml"
   printf '%s\t%s\t%s\n' "$2" "$4" "$5" >>"$SCRATCH/$1.wanted"
 }
-# kind NAME PORT CHECK WORDS OTHER_PORT OTHER_CHECK: the check is right at the port, and the other one fails with these words.
+# kind NAME PORT CHECK WORDS OTHER_PORT OTHER_CHECK: CHECK passes on PORT, and OTHER_CHECK fails
+# with WORDS.
 kind() {
   ask now "$1-up" 10s passed '' "$2" "$3"
   ask now "$1-closed" 10s failed '^(connection refused|port unreachable)$' 9 "$3"
@@ -28,7 +31,7 @@ kind() {
   ask silent "$1-silent" 500ms failed '^timeout after 500 ms' "$2" "$3"
   ask slow "$1-slow" 10s passed '' "$2" "$3"
 }
-# tls NAME: the keys of a check that wants a certificate for this name.
+# tls NAME: the check keys that require a certificate for NAME.
 tls() { echo "server_name = \"$1\"\nca = \"$SERVERS/ca.pem\""; }
 TLS="tls = true\n$(tls www.example.org)" STARTTLS="starttls = true\n$(tls www.example.org)" NOT_ITS_NAME="$(tls ftp.example.org)"
 LOGIN="password_file = \"$SERVERS/password\"" WRONG_LOGIN="password_file = \"$SERVERS/wrong\""
@@ -76,7 +79,7 @@ kind sip-tcp 5060 'type = "sip"\ntransport = "tcp"' '"SIP/2\.0 503 ' 5061 'type 
 kind nntp 119 'type = "nntp"' '"500 ' 119 "type = \"nntp\"\nuser = \"probe\"\n$LOGIN"
 kind grpc 2379 'type = "grpc"' 'gRPC status 5' 2379 'type = "grpc"\nname = "shop.Cart"'
 
-# told FILE: the table of its checks, each of which is as it should be or is not.
+# told FILE: compares the results of FILE's checks with the expected ones, one row each.
 told() {
   local service result ms reason wanted words held
   declare -A tells=()
@@ -109,11 +112,11 @@ done
 
 asked now
 told now
-# Whole servers that hang: the kernel takes connections for them, and nobody speaks.
+# Hung servers: the kernel accepts connections, but nothing responds.
 signal_servers STOP
 asked silent
 told silent
-# They are asked while they hang, and go on after a while.
+# Slow servers: probes start while they are stopped, and they resume 2 s later.
 start slow asked slow
 sleep 2
 signal_servers CONT
@@ -122,7 +125,7 @@ expect "all checks that wait for slow servers pass" test $? = 0
 told slow
 expect_ge "ms that the fastest of them took" "$(jq 'map(.took_ms) | min | floor' "$SCRATCH/slow.json")" 1000
 
-# The command's ends, and what a person sees.
+# Exit codes and text output.
 ends() { # STATUS ARG…
   local status=0
   said on d1 lvs-agent check "${@:2}" || status=$?

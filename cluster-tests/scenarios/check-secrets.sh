@@ -1,5 +1,6 @@
 #!/bin/bash
-# Credentials of checks come from files on the nodes and stay there; inline ones are redacted in every output but an administrator's export.
+# Check credentials are read from files on the nodes and never leave them. Inline credentials are
+# redacted in all output except an administrator's export.
 # lab: --cluster none
 . "$(dirname "$0")/lib.sh"
 
@@ -9,7 +10,7 @@ put() { printf '%b' "$3" | on "$1" sh -c "cat >$SECRETS/$2"; } # HOST NAME CONTE
 for host in d1 d2; do
   setting $host '[scripts]' 'user = "lvs-check"'
   on $host sh -c "chmod 755 /etc/lvs-agent && mkdir -m 700 $SECRETS && mkdir /etc/lvs-agent/checks"
-  # The script repeats a wrong password, as careless ones do.
+  # The script echoes a wrong password, as a careless script might.
   on $host sh -c 'cat >/etc/lvs-agent/checks/login && chmod 755 /etc/lvs-agent/checks/login' <<'SCRIPT'
 #!/bin/sh
 [ "$2" = FILE-S3CRET ] || { echo "wrong password $2" && exit 1; }
@@ -23,7 +24,7 @@ service() { # NAME PORT KEY…
   printf '%s\n' '[[service]]' "name = \"$1\"" 'vip = "web"' "port = $2" 'server = [{ name = "r1", address = "10.0.0.21", agentless = true }]' \
     '[service.check]' 'in_path = false' "${@:3}"
 }
-# Port 7 echoes what it is sent, and so does this one, after it has logged the request.
+# A server on port 8080 that logs each request. Port 7 is the lab's echo port.
 on r1 perl -MIO::Socket::INET -e '$s = IO::Socket::INET->new(LocalPort => 8080, Listen => 9) or die; $| = 1;
   while ($c = $s->accept) { sysread $c, $_, 9999; print "$_\n"; print $c "HTTP/1.0 200 OK\r\n\r\n" }' >"$SCRATCH/requests" &
 {

@@ -6,7 +6,8 @@
 cd "$SCRATCH" || exit 98
 crash-web r1
 
-# issue NAME CURVE ISSUER EXTENSIONS [OPTION…]: a certificate for CN=NAME.test, of version 1 without extensions.
+# issue NAME CURVE ISSUER EXTENSIONS [OPTION…]: issues a certificate for CN=NAME.test. It is X.509
+# v1 if EXTENSIONS is empty.
 issue() {
   local signer=(-CA "$3.pem" -CAkey "$3.key") extensions=()
   [ "$3" = self ] && signer=(-signkey "$1.key")

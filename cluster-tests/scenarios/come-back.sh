@@ -1,11 +1,12 @@
 #!/bin/bash
-# A node that was off for a day comes back: by itself with its old disk, with a token when it is empty, and at another address.
-# lab: --alone --timeout 900 -- twice a minute in which r3 is given up
+# A node that was off for a day rejoins: automatically with its old disk, with a token if the disk
+# is empty, and at a new address.
+# lab: --alone --timeout 900 -- waits a minute twice, until r3 is considered dead
 . "$(dirname "$0")/lib.sh"
 
 in_service() { hears d1 r3 && both sends_to r3; }
-# The clock on the wall jumps a day for everyone; the minute that is waited for is enough for whatever counts seconds.
-# Without a guest kernel the clock is the machine's: then the day is only as long as the wait.
+# Advances the wall clock by a day on all hosts. The minute of sleep covers timers on the monotonic
+# clock. Without a guest kernel the clock cannot be set, and only the sleep remains.
 day() { sleep 65 && { clock-ahead 86400 || figure clock_not_set 1; } && sleep 5; }
 
 power-off r3
@@ -46,7 +47,7 @@ else
   figure another_address by_join
   expect "r3 joins from its new address without a token" said on r3 lvs-agent join 10.0.0.11
 fi
-expect "r3 is heard at its new address" wait_until 20 at_new_address
+expect "r3 is reachable at its new address" wait_until 20 at_new_address
 on d1 lvs-agent apply "$SCRATCH/moved.toml" >"$SCRATCH/applied" || give_up "the rules with the new address are not taken"
 moved_in() { on "$1" ipvsadm -Ln | awk '$1 == "->" && $2 == "10.0.0.63:80" && $4 > 0 { found = 1 } END { exit !found }'; }
 expect "both directors send to the new address" wait_until 20 both moved_in
@@ -54,4 +55,4 @@ start probe on c probe http "http://$VIP/" --every 20 --for 4
 join_line probe
 expect_eq failed "$(value failed "$LINE")" 0
 expect_ge requests_of_r3 "$(requests r3 "$LINE")" 1
-expect "nobody panicked" no_panic
+expect "no agent panicked" no_panic

@@ -1,5 +1,6 @@
 #!/bin/bash
-# The agents' network alone fails, all of it: the directors elect a fallback holder by ARP on the VIP's network, within 1.5 s and with one MAC at every sample.
+# Only the agents' network fails, completely. The directors elect a fallback holder by ARP on the
+# VIP's network within 1.5 s, and one MAC answers at every sample.
 # lab: --figures --cluster none --real-servers 6
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/phases.sh"

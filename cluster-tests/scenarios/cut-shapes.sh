@@ -1,18 +1,19 @@
 #!/bin/bash
-# Links between the five voters are cut in many shapes: never two holders; somebody holds the VIP where a director reaches a majority; an apply succeeds again.
-# lab: --figures --cluster none --real-servers 5 --timeout 600 -- links are cut in a dozen shapes, each looked at for five seconds
+# Links between five voters are cut in many topologies. There are never two holders, the VIP is held
+# whenever a director reaches a majority, and `apply` works again.
+# lab: --figures --cluster none --real-servers 5 --timeout 600 -- a dozen partitions, each observed for five seconds
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/phases.sh"
 
 VOTERS=(d1 d2 r1 r2 r3)
-# Two servers that do not vote serve, so that a client sees nothing of a cut but what becomes of the VIP.
+# Two agentless servers carry the traffic, so a partition affects the client only through the VIP.
 for server in r4 r5; do
   on $server sysctl -qw net.ipv4.conf.{all,lo}.arp_ignore=1 net.ipv4.conf.{all,lo}.arp_announce=2
   on $server ip addr add "$VIP/32" dev lo
 done
-# rules WEIGHT: the cluster file with another weight.
+# rules WEIGHT: prints the cluster file with this weight.
 rules() {
-  # What is looked at here is the lease: a director that fell back would have the VIP on its part of the LAN.
+  # This tests the lease alone. In fallback mode a director would hold the VIP in its own partition.
   sed '/^\[\[service.server\]\]/,$d; s/^interface = .*/&\non_quorum_loss = "release"/' "$LVS_LAB_CLUSTER_FILE"
   for server in r4 r5; do printf '[[service.server]]\nname = "%s"\naddress = "%s"\nweight = %d\nagentless = true\n' $server "$(address $server)" "$1"; done
 }
@@ -23,18 +24,19 @@ five_voters
 sends_to_both() { sends_to "$1" r4 && sends_to "$1" r5; }
 whole() { held && both sends_to_both && [ "$(status d1 '[([.nodes[] | select(.reachable)] | length), (.cluster.voters | length), .cluster.quorum] | @csv')" = '5,5,true' ]; }
 
-# hears A B, of the links that are cut: B's frames reach A, and A's B.
+# linked A B: true if frames pass between A and B in both directions.
 declare -A CUT=()
 linked() { [ "$1" = "$2" ] || { [ -z "${CUT[$1,$2]:-}" ] && [ -z "${CUT[$2,$1]:-}" ]; }; }
-# majority NODE: it reaches three of the five, itself among them.
+# majority NODE: true if NODE reaches three of the five voters, including itself.
 majority() {
   local other count=0
   for other in "${VOTERS[@]}"; do if linked "$1" "$other"; then count=$((count + 1)); fi; done
   [ $count -ge 3 ]
 }
-# What ought to be possible: somebody holds; somebody leads, and a director reaches it.
+# The VIP can be held if a director reaches a majority.
 can_hold() { majority d1 || majority d2; }
-# A director passes a change to the leader and to nobody else: whoever may lead must be reached by one.
+# A director forwards a change only to the leader, so every possible leader must be reachable from a
+# director.
 can_write() {
   local leader some=''
   for leader in "${VOTERS[@]}"; do
@@ -45,14 +47,16 @@ can_write() {
   [ -n "$some" ]
 }
 
-# longest HOLDERS LOG END_MS: the longest time with these, of lines "MS HOLDERS"; longest_dark LOG END_MS: without any.
+# longest HOLDERS LOG END_MS: the longest period with these holders, from log lines "MS HOLDERS".
+# longest_dark LOG END_MS: the longest period without a holder.
 longest() {
   awk -v these="$1" -v end="$3" 'function over(at) { if (since != "" && at - since > most) most = at - since; since = "" }
     $2 == these { since = $1; next } { over($1) } END { over(end); printf "%d\n", most }' "$2"
 }
 longest_dark() { longest - "$@"; }
-# writes: each director begins to change the rules, at once and again and again later. When a change succeeded that was begun at once, and when any did, in $WROTE
-# and $RESUMED (ms), or 9999 where that takes longer than a shape is looked at.
+# writes: both directors start applying changes, immediately and at several delays. Sets $WROTE to
+# the time (ms) at which an immediate change succeeded, and $RESUMED to the time at which any did.
+# 9999 means not within the observation period.
 WEIGHT=1
 mkfifo "$SCRATCH/wrote"
 exec {WRITTEN}<>"$SCRATCH/wrote"
@@ -87,10 +91,10 @@ writes() {
   while read -r -t 0.001 -u "$WRITTEN" director; do :; done
 }
 
-# How many seconds a shape is looked at.
+# Observation period of a partition, in seconds.
 SPAN=$(in_short 5 9)
 COUNT=0 HOLDERS=1
-# shape CLASS CUT…: "a-b" is cut both ways, "a>b" from a to b. CLASS names the figures.
+# shape CLASS CUT…: "a-b" cuts both directions, "a>b" only from a to b. CLASS prefixes the figures.
 shape() {
   local class=$1 cut one other
   shift
@@ -112,7 +116,7 @@ shape() {
   writes
   seen "$class"
 }
-# seen CLASS: ends probe and watch, and keeps what they saw.
+# seen CLASS: waits for the probe and the watcher, and records their results.
 seen() {
   local dark
   join_line probe
@@ -129,7 +133,7 @@ seen() {
     echo "somebody may lead whom no director reaches, or nobody: write $WROTE"
   fi
 }
-# kept LINK…: the cuts that leave these links only.
+# kept LINK…: prints the cuts that leave only these links.
 kept() {
   local one other links=" $* "
   for one in "${VOTERS[@]}"; do
@@ -140,11 +144,12 @@ kept() {
   done
 }
 
-# The holder is not heard by any other voter, or hears none.
+# One-way cuts from the holder to all other voters, and the reverse.
 from_holder() { local other && for other in "${VOTERS[@]}"; do holds "$other" || echo "$(holder)>$other"; done; }
 to_holder() { local other && for other in "${VOTERS[@]}"; do holds "$other" || echo "$other>$(holder)"; done; }
 
-# The named ones: two pairs that share one neighbour; two nodes that hear one other only; a chain; a star; frames that pass one way only.
+# Fixed topologies: two pairs with a shared neighbour, two leaf nodes, a chain, a star, and one-way
+# links.
 # shellcheck disable=SC2046
 named() {
   shape bridge $(kept d1-r1 d1-r3 r1-r3 d2-r2 d2-r3 r2-r3)
@@ -158,7 +163,7 @@ named() {
   shape one_way $(to_holder)
   shape one_way "d1>d2" "d2>r1" "r1>r2" "r2>r3" "r3>d1"
 }
-# Any: each link is cut with an even chance. The same seed gives the same.
+# A random topology: each link is cut with probability 1/2. The seed is fixed.
 any() {
   local one other cuts=()
   for one in "${VOTERS[@]}"; do
@@ -167,7 +172,8 @@ any() {
   shape any "${cuts[@]}"
 }
 
-# spoiled NAME SECONDS CMD…: the command for each voter's cable; rules are written once a second or so.
+# spoiled NAME SECONDS CMD…: runs CMD for each voter's link, and applies a change about once a
+# second.
 spoiled() {
   local name=$1 seconds=$2 host begun now
   heal
@@ -187,11 +193,12 @@ spoiled() {
   done
   join_line watch
   heal
-  # A director that reaches fewer servers than the other one hands the VIP over: for 100 ms more its kernel has it, and does not answer for it.
+  # A director that reaches fewer servers than the other hands over the VIP. The address stays in
+  # its kernel for another 100 ms, without ARP replies.
   expect_le "$name.both_ms" "$(longest d1+d2 "$SCRATCH/watch.log" $((seconds * 1000)))" 130
   keep "$name.moves" "$(value changes "$LINE")"
   keep "$name.unheld_ms" "$(value unheld_ms "$LINE")"
-  # Every time without a holder.
+  # Record each period without a holder.
   local dark
   for dark in $(awk -v end=$((seconds * 1000)) '$2 == "-" { since = $1; next } since != "" { printf "%d\n", $1 - since; since = "" }
     END { if (since != "") printf "%d\n", end - since }' "$SCRATCH/watch.log"); do keep "$name.dark" "$dark"; done
@@ -200,7 +207,7 @@ spoiled() {
 RANDOM=54
 for ((n = 0; n < $(in_short 1 2); n++)); do named; done
 for ((n = 0; n < $(in_short 2 40); n++)); do any; done
-# A frame passes two cables: three of ten are lost on the way, or it takes 0 to 200 ms.
+# A frame crosses two links, which gives 30% loss or 0 to 200 ms of delay in total.
 spoiled loss30 "$(in_short 15 70)" loss 16.33
 spoiled jitter200 "$(in_short 15 70)" delay 50 50
 
@@ -218,4 +225,4 @@ for class in loss30 jitter200; do
   missed $class.resume - 1000
   missed $class.write - 1000
 done
-expect "nobody panicked" no_panic
+expect "no agent panicked" no_panic

@@ -1,8 +1,9 @@
 #!/bin/bash
-# A VIP on an interface of its own leaves a director whose link is dead, set down there or cut at the switch, and comes to none whose link is down.
+# A VIP on a separate interface leaves a director whose link is set down or loses carrier, and never
+# moves to a director whose link is down.
 . "$(dirname "$0")/lib.sh"
 
-# A second LAN for directors and client. Servers answer the client by the first one.
+# A second LAN for the directors and the client. Servers reply to the client over the first.
 SECOND=10.0.1.100
 ip link add br1 type bridge stp_state 0 forward_delay 0 mcast_snooping 0 && ip link set br1 up
 for host in c d1 d2; do
@@ -16,29 +17,30 @@ for server in r1 r2 r3; do ip -n $server route add 10.0.1.10 via 10.0.0.10; done
   printf '[[service]]\nname = "web2"\nvip = "web2"\nprotocol = "tcp"\nport = 80\nscheduler = "rr"\nforward = "dr"\n'
   for n in 1 2 3; do printf '[[service.server]]\nname = "r%d"\naddress = "10.0.0.2%d"\n' $n $n; done
 } >"$SCRATCH/two.toml"
-said on d1 lvs-agent apply "$SCRATCH/two.toml" || give_up "no second vip network"
+said on d1 lvs-agent apply "$SCRATCH/two.toml" || give_up "no second VIP network"
 second_held() { [ "$(holder $SECOND | wc -l)" = 1 ]; }
 second_by() { [ "$(holder $SECOND)" = "$1" ]; }
 answers_to_client() { on c curl -sf -m 0.3 -o /dev/null "http://$SECOND/"; }
 serves_second() { second_held && answers_to_client && answers_to_client && answers_to_client; }
-expect "the second vip serves" wait_until 20 serves_second
+expect "the second VIP serves" wait_until 20 serves_second
 could() { status "$1" '.vips[] | select(.name == "web2") | .could_hold | join(" ")' | grep -qw "$2"; }
 probing() { start probe on c probe http "http://$SECOND/" --every 5 --for "$1"; }
 holder_of_first=$(holder)
 
-# lost NAME WORDS COMMAND…: the holder's link is lost; the other director takes over, and the first is a candidate again once the link is back.
+# lost NAME WORDS COMMAND…: COMMAND takes the holder's link down. The other director takes over, and
+# the first is eligible again once its link is back.
 lost() {
   local name=$1 words=$2 first second
   first=$(holder $SECOND) second=$(other "$(holder $SECOND)")
-  # The long way: the other one could take it.
-  expect "$second could take the second vip" wait_until 10 could "$first" "$second"
+  # Wait until the other director is eligible.
+  expect "$second could take the second VIP" wait_until 10 could "$first" "$second"
   mark
   probing 4
   sleep 0.5
   "${@:3}" down "$first"
   sleep 1.5
-  expect "$name: the second vip is on $second alone" second_by "$second"
-  expect "$name: $first says why in its log" logged "vip let go.*its interface cannot carry it" "$first"
+  expect "$name: the second VIP is on $second alone" second_by "$second"
+  expect "$name: $first reports why in its log" logged "vip let go.*its interface cannot carry it" "$first"
   expect "$name: and in status" problem "$first" "interface eth1 of this node $words: VIP group web2 is left to other directors"
   expect "$name: $second knows that $first could not take it" wait_until 3 not could "$second" "$first"
   join_line probe
@@ -47,26 +49,26 @@ lost() {
   "${@:3}" up "$first"
   sleep 0.5
   expect "$name: a link that has just come back is waited for" problem "$first" "interface eth1 of this node has been up for less than a second"
-  expect "$name: $first says nothing of its interface once it is steady" wait_until 3 not problem "$first" "interface eth1"
+  expect "$name: $first reports no problem once the link is stable" wait_until 3 not problem "$first" "interface eth1"
   join_line probe
   expect_eq "${name}_failed_on_return" "$(value failed "$LINE")" 0
-  expect "$name: the second vip stays on $second" second_by "$second"
+  expect "$name: the second VIP stays on $second" second_by "$second"
 }
 set_here() { ip -n "$2" link set eth1 "$1"; }
 set_at_switch() { ip link set "$2-1" "$1"; }
 lost set_down "is set down" set_here
 lost no_carrier "has no carrier" set_at_switch
-expect_eq "holder of the first vip all the time" "$(holder)" "$holder_of_first"
+expect_eq "holder of the first VIP all the time" "$(holder)" "$holder_of_first"
 
-# Nobody takes the vip on a dead link, even if there is no other director.
+# No director takes the VIP on a dead link, even if it is the only one left.
 first=$(holder $SECOND) second=$(other "$(holder $SECOND)")
 set_at_switch down "$second"
-expect "$second says that its link is down" wait_until 3 problem "$second" "interface eth1 of this node has no carrier"
+expect "$second reports that its link is down" wait_until 3 problem "$second" "interface eth1 of this node has no carrier"
 stop-agent "$first"
 sleep 2
 expect_eq "holders while the only link is dead" "$(holder $SECOND)" ""
-expect "status says why nobody holds it" problem "$second" "no node holds VIP group web2: .*$second: its interface eth1 has no carrier"
+expect "status reports why the VIP is unheld" problem "$second" "no node holds VIP group web2: .*$second: its interface eth1 has no carrier"
 set_at_switch up "$second"
-expect "$second takes the second vip when its link is back" wait_until 5 second_by "$second"
+expect "$second takes the second VIP when its link is back" wait_until 5 second_by "$second"
 expect_ge "taken_after_link_ms" "$WAITED" 900
 expect "no panic" no_panic

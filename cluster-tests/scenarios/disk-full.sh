@@ -1,5 +1,6 @@
 #!/bin/bash
-# The disk of one node full: the node says so with the path, nothing else is disturbed, and it catches up afterwards.
+# One node's disk fills up. The node logs the path, traffic and the other nodes are unaffected, and
+# it catches up afterwards.
 . "$(dirname "$0")/lib.sh"
 
 node=r2
@@ -9,7 +10,7 @@ on $node dd if=/dev/zero of=/var/lib/lvs-agent/ballast bs=64k status=none 2>/dev
 expect_eq "free bytes on $node" "$(on $node df --output=avail /var/lib/lvs-agent | tail -n 1 | tr -d ' ')" 0
 : >"$LVS_LAB_LOG/$node.agent.log"
 complains() { grep -q "/var/lib/lvs-agent.*No space left" "$LVS_LAB_LOG/$node.agent.log"; }
-# Long check paths make long log entries: the file has to grow.
+# Long check paths make large Raft entries, which force the log file to grow.
 applied=0 long=$(printf 'x%.0s' {1..200})
 while [ $applied -lt 60 ] && not complains; do
   applied=$((applied + 1))
@@ -22,9 +23,9 @@ while [ $applied -lt 60 ] && not complains; do
   on d1 lvs-agent apply "$SCRATCH/long.toml" >/dev/null || give_up "apply $applied failed on d1"
 done
 figure applied_until_full $applied
-expect "$node says where it cannot write" complains
+expect "$node reports where it cannot write" complains
 expect "the others go on" on d1 lvs-agent apply "$LVS_LAB_CLUSTER"
-expect "both directors send to every server" wait_until 5 both sends_to_all
+expect "both directors have all servers in rotation" wait_until 5 both sends_to_all
 on $node rm /var/lib/lvs-agent/ballast
 agent-pids $node >/dev/null || start-agent $node
 caught_up() { [ "$(status $node .cluster.revision)" = "$(status d1 .cluster.revision)" ]; }

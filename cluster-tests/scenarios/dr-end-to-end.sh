@@ -1,5 +1,6 @@
 #!/bin/bash
-# DR end to end: 300 requests over three servers with wlc and with rr are all answered; only the holder answers ARP.
+# Direct routing end to end: 300 requests to three servers succeed with wlc and with rr, and only
+# the holder answers ARP.
 # lab: --gate --both-kernels --real-too
 . "$(dirname "$0")/lib.sh"
 

@@ -1,10 +1,11 @@
 #!/bin/bash
-# A server is drained while clients have a thousand connections to it: none of them fails, and the drain ends when they do. Then one that a client asks by UDP.
+# A server with 1,000 open connections is drained. None fails, and the drain ends when they close.
+# The same is then checked for a UDP flow.
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/spread.sh"
 
 expect "the cluster serves" wait_until 20 serves
-# Opens so many connections, and asks on each of them every second.
+# Opens COUNT connections and sends a request on each every second.
 cat >"$SCRATCH/client" <<'PERL'
 use IO::Socket::INET;
 my ($vip, $count, $rounds) = @ARGV;
@@ -26,7 +27,7 @@ for (1 .. $rounds) {
 print "failed=$failed\n";
 PERL
 COUNT=1000
-# All go to r1: the others get none meanwhile.
+# Drain the other servers, so that all connections go to r1.
 for server in r2 r3; do said on d1 lvs-agent drain $server; done
 alone() { not sends_to "$1" r2 && not sends_to "$1" r3; }
 expect "r1 alone gets connections" wait_until 5 both alone
@@ -39,14 +40,14 @@ for server in r2 r3; do said on d1 lvs-agent undrain $server; done
 start drain on d1 lvs-agent drain r1 --wait --timeout 60s
 sleep 5
 expect "the drain waits for them" kill -0 "${PIDS[drain]}"
-expect "the client has asked on all of them" wait "${PIDS[hold]}"
+expect "the client has finished" wait "${PIDS[hold]}"
 now_ms BEGUN
 expect_eq "requests on them" "$(tail -n 1 "$SCRATCH/hold")" "failed=0"
 expect "the drain ends" wait "${PIDS[drain]}"
 now_ms NOW
 expect_le "ms from the last connection's end to that of the drain" $((NOW - BEGUN)) 3000
 
-# IPVS calls no UDP flow active, and the drain waits for it all the same.
+# IPVS never counts a UDP flow as active, but the drain must still wait for it.
 {
   cat "$LVS_LAB_CLUSTER"
   printf '\n[[service]]\nname = "dns"\nvip = "web"\nprotocol = "udp"\nport = 5300\n'

@@ -1,11 +1,13 @@
 #!/bin/bash
-# A drained server keeps its connections and gets no new ones, through a lost leader and killed agents, until it is enabled; a disabled one is out at once.
-# lab: --gate -- connections go on until they end by themselves
+# A drained server keeps its connections and gets no new ones until it is enabled, even across a
+# leader change and killed agents. A disabled server is removed at once.
+# lab: --gate -- waits for the connections to close
 . "$(dirname "$0")/lib.sh"
 
 expect "the cluster serves" wait_until 20 serves
 for n in 1 2 3 4 5 6; do start "echo$n" on c probe tcp "$VIP:80" --every 50 --for 30; done
-# active DIRECTOR SERVER: its established connections; weighs DIRECTOR SERVER WEIGHT: its weight in IPVS, none where it is not there.
+# active DIRECTOR SERVER: prints the number of established connections.
+# weighs DIRECTOR SERVER WEIGHT: true if the server has this weight in IPVS (empty: absent).
 column() { on "$1" ipvsadm -Ln | awk -v server="$(address "$2"):80" -v at="$3" '$1 == "->" && $2 == server { print $at }'; }
 active() { column "$1" "$2" 5; }
 weighs() { [ "$(column "$1" "$2" 4)" = "$3" ]; }
@@ -17,9 +19,9 @@ is_said() { [ "$(said_of "$1")" = "$2" ]; }
 said on d1 lvs-agent drain r1 --wait --timeout 1s
 expect_eq "exit status of a drain that takes too long" $? 11
 expect "r1 has weight 0 on both directors" both weighs r1 0
-expect "status tells its connections" is_said r1 "out drained 2"
+expect "status shows its connections" is_said r1 "out drained 2"
 said on r2 lvs-agent explain r1
-expect "explain tells them on any node" grep -q "drained since .*, 2 connections" "$SCRATCH/said"
+expect "explain shows them on any node" grep -q "drained since .*, 2 connections" "$SCRATCH/said"
 start probe on c probe http "http://$VIP/" --every 20 --for 60
 start drain on d1 lvs-agent drain http/r1 --wait --timeout 60s
 now_ms BEGUN
@@ -27,7 +29,7 @@ now_ms BEGUN
 worker() { agent-pids "$1" | awk '$1 == "worker" { print $2; exit }'; }
 leader() { status "$(other "$former")" '.cluster.leader // ""'; }
 former=$(status d1 .cluster.leader)
-# A worker that is killed is back before others elect a leader: so it is held first.
+# A killed worker restarts before an election can happen, so stop it first.
 held=$(worker "$former")
 kill -STOP "$held"
 led_anew() { local now && now=$(leader) && [ -n "$now" ] && [ "$now" != "$former" ]; }
@@ -49,9 +51,9 @@ standby=$(other "$(holder)")
 power-off "$standby"
 power-on "$standby"
 expect "a director that was off knows that r1 is drained" wait_until 20 both weighs r1 0
-expect "the probe went on until here" end probe
+expect "the probe ran to the end" end probe
 join_line probe
-expect_eq "requests that failed" "$(value failed "$LINE")" 0
+expect_eq "failed requests" "$(value failed "$LINE")" 0
 expect_eq "new requests to r1" "$(requests r1 "$LINE")" 0
 
 said on d2 lvs-agent disable r2
@@ -59,23 +61,23 @@ gone() { [ -z "$(column "$1" "$2" 4)" ]; }
 expect "a disabled server is out of IPVS" wait_until 2 both gone r2
 sed 's/^scheduler = .*/scheduler = "rr"/' "$LVS_LAB_CLUSTER" >"$SCRATCH/rr.toml"
 said on d1 lvs-agent apply "$SCRATCH/rr.toml"
-expect "an apply says who is out of service" grep -q "note: http/r1 is drained, http/r2 is disabled" "$SCRATCH/said"
+expect "apply lists the drained and disabled servers" grep -q "note: http/r1 is drained, http/r2 is disabled" "$SCRATCH/said"
 said on d1 lvs-agent plan --exit-code "$SCRATCH/rr.toml"
-expect_eq "exit status of a plan of the same" $? 0
-expect "and changes nothing of it" both weighs r1 0
-expect "nor of the other" both gone r2
+expect_eq "exit status of a plan without changes" $? 0
+expect "r1 stays drained" both weighs r1 0
+expect "r2 stays disabled" both gone r2
 said on d1 lvs-agent drain r3
-expect "who drains the last server is warned" grep -q "warning: service http: no server takes new connections now" "$SCRATCH/said"
-expect "and has it so" wait_until 2 both weighs r3 0
+expect "draining the last server causes a warning" grep -q "warning: service http: no server takes new connections now" "$SCRATCH/said"
+expect "the last server is drained" wait_until 2 both weighs r3 0
 
 for server in r1 r2 r3; do said on d1 lvs-agent enable "$server"; done
 expect "all are back" wait_until 5 serves
 said on d1 lvs-agent weight r1 7
-expect "a weight by hand is in IPVS" wait_until 2 both weighs r1 7
+expect "a weight manually is in IPVS" wait_until 2 both weighs r1 7
 said on d1 lvs-agent weight r1 --reset
-expect "and the file's again" wait_until 2 both weighs r1 1
+expect "--reset restores the configured weight" wait_until 2 both weighs r1 1
 start probe on c probe http "http://$VIP/" --every 20 --for 2
 join_line probe
-expect_eq "requests that failed at last" "$(value failed "$LINE")" 0
+expect_eq "failed requests at last" "$(value failed "$LINE")" 0
 expect_ge "requests to r1 at last" "$(requests r1 "$LINE")" 20
 no_panic

@@ -1,9 +1,10 @@
 #!/bin/bash
-# A capture of a cluster that forms, takes rules and fails over: no rule, name, address or key can be read in it.
+# A packet capture of cluster formation, `apply` and a failover reveals no configuration, name,
+# address or key.
 # lab: --gate --cluster none
 . "$(dirname "$0")/lib.sh"
 
-# Names long enough that chance does not write them.
+# Use names too long to appear in ciphertext by chance.
 for pair in d1:director-alpha d2:director-omega r1:webserver-alpha r2:webserver-omega r3:webserver-later; do renamed "${pair%:*}" "${pair#*:}"; done
 sed -e 's/"web"/"shopfront-vip"/; s/"http"$/"checkout-service"/; s|path = "/"|path = "/health-of-the-shop"|' \
   -e '/^type = /s/"checkout-service"/"http"/; s/^name = "r\([123]\)"/name = "pool-member-\1"/' "$LVS_LAB_CLUSTER" >"$SCRATCH/shop.toml"
@@ -23,7 +24,7 @@ expect "the other director takes over" wait_until 5 held
 join_line capture
 expect_eq frames_lost "$(value lost "$LINE")" 0
 
-# Keys: the middle of each private key on the disks, as its file has it (PKCS#8 of Ed25519 ends in the 32 bytes of the seed).
+# Search for the middle of each private key on disk. Ed25519 in PKCS#8 ends with the 32-byte seed.
 hex=()
 for disk in d1 d2 r1 r2 r3; do
   for file in /run/lvs-lab/disk/$disk/var/*.key; do
@@ -39,7 +40,7 @@ join_line eavesdrop
 expect_ge datagrams "$(value datagrams "$LINE")" 500
 expect_ge connections "$(value connections "$LINE")" 3
 expect_eq readable "$(value readable "$LINE")" 0
-# The same look finds what is there to be found: health checks are HTTP.
+# Control: the same search finds the plaintext of HTTP health checks.
 start control eavesdrop "$SCRATCH/all.pcap" --ports 80 health-of-the-shop
 join_line control
 expect_eq readable_on_port_80 "$(value readable "$LINE")" 1

@@ -1,9 +1,11 @@
 #!/bin/bash
-# What happens in the cluster is told in order on any node, outlives restarts, and reaches a script and a webhook once, whichever node has to tell them.
+# Any node lists the cluster's events in order. They survive restarts, and reach a script and a
+# webhook exactly once, even when the notifying node changes.
 # lab: --cluster none
 . "$(dirname "$0")/lib.sh"
 
-# r1 and r2 tell a script and a webhook of servers, VIPs and nodes; the client runs the webhook.
+# r1 and r2 send server, VIP and node events to a script and a webhook. The client hosts the
+# webhook.
 echo 'lvs-notify:x:963:964::/nonexistent:/usr/sbin/nologin' >>/etc/passwd
 BOARD=/run/events
 mkdir -p $BOARD && chmod 1777 $BOARD
@@ -36,69 +38,69 @@ former=$(holder)
 director=$(other "$former")
 posted() { jq -r '.kind + " " + .subject' $BOARD/posts; }
 is_posted() { posted | grep -qx -- "$1"; }
-expect "a webhook is told who has the VIP" wait_until 20 is_posted "vip-taken web"
+expect "the webhook gets the vip-taken event" wait_until 20 is_posted "vip-taken web"
 
 crash-web r3
 expect "r3 is out" wait_until 5 not sends_to "$director" r3
 start-web r3
 expect "r3 is back" wait_until 10 sends_to "$director" r3
-expect "both were told" wait_until 5 is_posted "server-up http/r3"
+expect "the webhook gets the recovery" wait_until 5 is_posted "server-up http/r3"
 power-off "$former"
 expect "$director takes the VIP" wait_until 5 holds "$director"
 told() { on r3 lvs-agent events --json "$@" 2>"$SCRATCH/missing" | jq -r '.kind + " " + .subject'; }
 tells() { told | grep -qx -- "$1"; }
-expect "the silence of $former is told" wait_until 20 tells "node-silent $former"
+expect "there is a node-silent event for $former" wait_until 20 tells "node-silent $former"
 on "$director" ipvsadm -d -t "$VIP:80" -r 10.0.0.22:80
-expect "the hand edit is put back" wait_until 3 sends_to "$director" r2
+expect "the hand edit is restored" wait_until 3 sends_to "$director" r2
 on "$director" lvs-agent drain r2 >/dev/null
 on "$director" lvs-agent enable r2 >/dev/null
 
 said on r3 lvs-agent events
-# Whether the silence or the next holder comes first depends on when it had last asked for its lease.
+# The order of node-silent and vip-taken depends on the time of the last lease renewal.
 in_order() { tr '\n' ',' | sed "s/node-silent $former,vip-taken web/vip-taken web,node-silent $former/"; }
 order=$(told --kind server,vip-taken,node-silent,drift | tail -n 7 | in_order)
-expect_eq "what has happened" "$order" \
+expect_eq "the events" "$order" \
   "server-down http/r3,server-up http/r3,vip-taken web,node-silent $former,drift-put-back $director,server-maintained r2,server-maintained r2,"
-expect "who has not answered is named" grep -q "what $former has seen is missing: it is not heard" "$SCRATCH/missing"
-expect "the votes are told" grep -q "server-down .*http/r3: is down (its agent on r3: no process listens" "$SCRATCH/said"
-expect "who took the VIP from whom is told" grep -q "vip-taken .*web: $director has taken it from $former" "$SCRATCH/said"
-expect "the rules are told" grep -q "rules-applied .*revision 1: applied on d1: services http; VIP groups changed" "$SCRATCH/said"
-expect "members are told" grep -q "node-joined .*r3: has joined, as real-server" "$SCRATCH/said"
+expect "the unreachable node is named" grep -q "what $former has seen is missing: it is not heard" "$SCRATCH/missing"
+expect "the server event has the reason" grep -q "server-down .*http/r3: is down (its agent on r3: no process listens" "$SCRATCH/said"
+expect "the failover event names both directors" grep -q "vip-taken .*web: $director has taken it from $former" "$SCRATCH/said"
+expect "there is an event for apply" grep -q "rules-applied .*revision 1: applied on d1: services http; VIP groups changed" "$SCRATCH/said"
+expect "there is an event for a join" grep -q "node-joined .*r3: has joined, as real-server" "$SCRATCH/said"
 
 sleep 0.1
 on r3 lvs-agent events --follow --since 0s --json >"$SCRATCH/followed" 2>/dev/null &
 follower=$!
-# It has asked once when there is nobody else to be told of.
+# Let the follower finish its first poll.
 sleep 2
 on "$director" lvs-agent weight r2 7 >/dev/null
 follows() { jq -r .text "$SCRATCH/followed" | grep -q "given weight 7 by an administrator on $director"; }
-expect "one who follows is told what is new" wait_until 5 follows
+expect "--follow prints a new event" wait_until 5 follows
 kill $follower
-expect_eq "events that it was told" "$(jq -r .kind "$SCRATCH/followed" | tr '\n' ' ')" "server-maintained "
+expect_eq "events printed by --follow" "$(jq -r .kind "$SCRATCH/followed" | tr '\n' ' ')" "server-maintained "
 
-# The node that tells goes, and the next one does.
+# The notifying node stops, and the next one takes over.
 posts() { grep -c . $BOARD/posts; }
 expected="vip-taken web,server-down http/r3,server-up http/r3,vip-taken web,node-silent $former,server-maintained r2,server-maintained r2,server-maintained r2,"
 is_whole() { [ "$(posted | in_order)" = "$expected" ]; }
-expect "the webhook was told each once, in order" wait_until 10 is_whole
+expect "the webhook got each event once, in order" wait_until 10 is_whole
 posted
-expect_eq "events that a script was told" "$(cut -d' ' -f1,2,3 $BOARD/scripts | grep -v silent | tr '\n' ',')" \
+expect_eq "events that the script got" "$(cut -d' ' -f1,2,3 $BOARD/scripts | grep -v silent | tr '\n' ',')" \
   "$(posted | grep -v silent | sed 's/^/r1 /' | tr '\n' ',')"
 before=$(told)
-# The others ask within 2 s how far it has come.
+# The other nodes fetch its delivery position within 2 s.
 sleep 3
 stop-agent r1
 kill $RECEIVER
-expect "the silence of r1 is told" wait_until 20 tells "node-silent r1"
+expect "there is a node-silent event for r1" wait_until 20 tells "node-silent r1"
 on "$director" lvs-agent weight r2 --reset >/dev/null
 troubled() { problem r2 'cannot notify http://10.0.0.10:8000/…: connection refused'; }
-expect "status says who cannot be told" wait_until 15 troubled
+expect "status names the failing receiver" wait_until 15 troubled
 receive
 is_again() { [ "$(posts)" = 10 ]; }
-expect "the webhook is told by another node, once it listens" wait_until 30 is_again
+expect "another node delivers once the webhook is back" wait_until 30 is_again
 expect_eq "the last two" "$(posted | tail -n 2 | tr '\n' ',')" "node-silent r1,server-maintained r2,"
-expect_eq "the last one told the script" "$(tail -n 1 $BOARD/scripts | cut -d' ' -f1,2,3)" "r2 server-maintained r2"
-expect "status has nothing to say of it any more" wait_until 5 not troubled
+expect_eq "the script's last event" "$(tail -n 1 $BOARD/scripts | cut -d' ' -f1,2,3)" "r2 server-maintained r2"
+expect "status no longer reports the receiver" wait_until 5 not troubled
 start-agent r1
 
 stop-agent r3
@@ -107,9 +109,9 @@ kept() { diff <(echo "$before") <(told) | grep -c '^<'; }
 is_kept() { [ "$(kept)" = 0 ]; }
 expect "a restart has lost no event" wait_until 10 is_kept
 power-on "$former"
-expect "$former is heard again, and that is told" wait_until 20 tells "node-heard $former"
-expect "it tells what it had seen itself" wait_until 5 tells "leader-elected d1"
+expect "there is a node-heard event for $former" wait_until 20 tells "node-heard $former"
+expect "its own earlier events are listed" wait_until 5 tells "leader-elected d1"
 sleep 3
-expect_eq "events that the webhook was told twice" "$(jq -r .id $BOARD/posts | sort | uniq -d | wc -l)" 0
+expect_eq "duplicate events at the webhook" "$(jq -r .id $BOARD/posts | sort | uniq -d | wc -l)" 0
 kill $RECEIVER
 no_panic

@@ -1,10 +1,12 @@
 #!/bin/bash
-# Guard and worker of the VIP's holder are killed at once, or stopped (SIGSTOP) and let go on, with the profiles fast and lan: how long a client waits, and whether one machine alone answers ARP for the VIP.
-# lab: --figures --cluster none --timeout 300 -- after each fault the cluster is made whole again
+# The holder's guard and worker are both killed, or stopped and resumed, with the fast and lan
+# profiles. Measures the outage and checks that only one machine answers ARP.
+# lab: --figures --cluster none --timeout 300 -- the cluster is restored after each fault
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/phases.sh"
 
-# hit NAME N PERIOD_MS SIGNAL PID…: what requests and a watch of every 2 ms see when these processes get the signal.
+# hit NAME N PERIOD_MS SIGNAL PID…: signals the processes, and records the outage and the ARP
+# replies (sampled every 2 ms).
 hit() {
   start watch watch-holders --every 2 --arp-every 2 --for 5
   outage_of "$1" "$2" "$3" 5 kill "${@:4}"
@@ -42,4 +44,4 @@ for what in killed stopped; do
     summary $what.$profile.macs 1 1
   done
 done
-expect "nobody panicked" no_panic
+expect "no agent panicked" no_panic

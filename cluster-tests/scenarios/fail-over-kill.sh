@@ -1,5 +1,6 @@
 #!/bin/bash
-# kill -9 of the worker on the VIP's holder: no request fails, the VIP does not move. Of the guard: how long a client waits. Beside it keepalived's VRRP child.
+# `kill -9` of the holder's worker fails no request and moves no VIP. Measures the outage after
+# `kill -9` of the guard, and of keepalived's VRRP child.
 # lab: --figures --cluster none --timeout 300
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/phases.sh"
@@ -14,7 +15,8 @@ for setting in default 50ms; do
     keep kill_vrrp_child.keepalived_$setting.failed "$(value failed "$LINE")"
     join_line watch
     keep kill_vrrp_child.keepalived_$setting.macs "$(value arp_macs_max "$LINE")"
-    # A keepalived that has seen its child die waits longer before it starts the next one: each is killed in the care of a new one.
+    # keepalived backs off before restarting a child that died again, so restart keepalived each
+    # round.
     pid=$(keepalived_pid d1)
     kill -TERM "$pid"
     wait_until 10 not kill -0 "$pid" 2>/dev/null || give_up "keepalived of d1 does not end"
@@ -25,7 +27,8 @@ for setting in default 50ms; do
   keepalived_ends
 done
 
-# killed NAME N PROCESS: the holder's process is killed; what requests and a watch of every 2 ms see of that.
+# killed NAME N PROCESS: kills this process on the holder, and records the outage and the holders
+# (sampled every 2 ms).
 killed() {
   local pid
   pid=$(agent-pids "$(holder)" | sed -n "s/^$3 //p")
@@ -35,7 +38,7 @@ killed() {
   join_line watch
   keep "$1.moves" "$(value changes "$LINE")"
   keep "$1.macs" "$(value arp_macs_max "$LINE")"
-  # For how long both kernels had the address.
+  # Total time during which both kernels had the address.
   keep "$1.both_ms" "$(awk '$2 ~ /[+]/ { since = $1; next } since != "" { sum += $1 - since; since = "" } END { printf "%d\n", sum }' "$SCRATCH/watch.log")"
 }
 
@@ -43,10 +46,10 @@ form_with lan
 for ((n = 1; n <= TIMES; n++)); do
   killed kill_worker $n worker
   be_whole
-  # The next one is killed in another guard's care: one that has seen its workers die waits before it starts another.
+  # The guard backs off after repeated worker deaths, so restart it each round.
   restart "$(holder)"
 done
-# Nobody starts the agent again while requests are sent.
+# The agent stays down until the probe has finished.
 for ((n = 1; n <= TIMES; n++)); do
   director=$(holder)
   killed kill_guard $n guard
@@ -66,4 +69,4 @@ summary kill_vrrp_child.keepalived_default - -
 summary kill_vrrp_child.keepalived_default.failed - -
 summary kill_vrrp_child.keepalived_50ms - -
 summary kill_vrrp_child.keepalived_50ms.failed - -
-expect "nobody panicked" no_panic
+expect "no agent panicked" no_panic

@@ -1,16 +1,18 @@
 #!/bin/bash
-# Raft's leader loses its power: no client notices unless it holds the VIP, too, and then no later than without it.
+# The Raft leader loses power. Clients notice only if it also holds the VIP, and then the outage is
+# no longer than for any other holder.
 # lab: --figures --cluster none --timeout 300
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/phases.sh"
 
 leader() { status d1 '.cluster.leader // ""'; }
-# leader_is holder|other: d2 leads, and holds the VIP, or not. A leader that stops hands over to the voter with the highest number whose log is complete:
-# that is d2, which joins last. A holder that stops gives the VIP to the other director.
+# leader_is holder|other: makes d2 the leader, with or without the VIP. A stopping leader hands over
+# to the up-to-date voter with the highest node ID, which is d2 because it joins last. A stopping
+# holder hands the VIP to the other director.
 leader_is() {
   local tries
   for ((tries = 0; tries < 12; tries++)); do
-    wait_until 10 has_leader || give_up "nobody leads"
+    wait_until 10 has_leader || give_up "there is no leader"
     if [ "$(leader)" != d2 ]; then
       restart "$(leader)"
     elif [ "$1" = holder ]; then
@@ -34,7 +36,7 @@ for ((n = 1; n <= TIMES; n++)); do
   keep leader_alone.failed "$(value failed "$LINE")"
   join_line watch
   keep leader_alone.moves "$(value changes "$LINE")"
-  holds d1 || give_up "the VIP is not on d1 any more"
+  holds d1 || give_up "the VIP is not on d1 any longer"
   power-on d2
   be_whole
 done
@@ -52,4 +54,4 @@ summary leader_alone.failed 0 0
 summary leader_alone.moves 0 0
 summary leader_and_holder "$(median 300)" 350
 summary holder_alone "$(median 280)" 330
-expect "nobody panicked" no_panic
+expect "no agent panicked" no_panic

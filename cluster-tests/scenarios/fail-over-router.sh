@@ -1,5 +1,6 @@
 #!/bin/bash
-# How long a client behind a router waits when the VIP's holder loses its power, where the router's ARP table counts: profiles fast and lan, and keepalived.
+# Outage for a client behind a router, whose ARP cache matters, when the holder loses power. Covers
+# the fast and lan profiles and keepalived.
 # lab: --figures --cluster none --timeout 300
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/phases.sh"
@@ -29,4 +30,4 @@ summary router.fast - 150
 summary router.lan - 350
 summary router.keepalived_50ms - -
 summary router.keepalived_default - -
-expect "nobody panicked" no_panic
+expect "no agent panicked" no_panic

@@ -1,6 +1,7 @@
 #!/bin/bash
-# SIGTERM of the agent that holds the VIP, and a restart of all agents one by one: no request fails, no client waits longer than 10 ms. Beside it keepalived.
-# lab: --figures --cluster none --timeout 1800 -- the long form repeats everything twenty times, and restarts all agents as often
+# SIGTERM of the holder's agent, and a rolling restart of all agents, fail no request and delay none
+# by more than 10 ms. keepalived is measured for comparison.
+# lab: --figures --cluster none --timeout 1800 -- the long form repeats everything twenty times, including the rolling restart
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/phases.sh"
 . "$(dirname "$0")/lib/keepalived.sh"
@@ -45,4 +46,4 @@ summary sigterm.keepalived_default - -
 summary sigterm.keepalived_default.failed - -
 summary sigterm.keepalived_50ms - -
 summary sigterm.keepalived_50ms.failed - -
-expect "nobody panicked" no_panic
+expect "no agent panicked" no_panic

@@ -1,5 +1,6 @@
 #!/bin/bash
-# How long a client waits when the VIP's holder loses its power: min, median and max over shifted phases, with the profiles fast and lan; in the long form beside it keepalived.
+# Outage when the holder loses power: minimum, median and maximum over shifted renewal phases, with
+# the fast and lan profiles. The long form also measures keepalived.
 # lab: --cluster none --timeout 300
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/phases.sh"
@@ -27,4 +28,4 @@ if [ -n "${LVS_LONG:-}" ]; then
   summary power_off.keepalived_50ms - -
   summary power_off.keepalived_default - -
 fi
-expect "nobody panicked" no_panic
+expect "no agent panicked" no_panic

@@ -1,6 +1,6 @@
 #!/bin/bash
 # For each of many faults that make clients fail, `health` exits 2 or the service recovers by itself, and `verify` names the causes that it can see.
-# lab: --timeout 1200 --packages nftables,iptables -- it plants and repairs eighteen faults, one after the other
+# lab: --timeout 1200 --packages nftables,iptables -- it injects and repairs eighteen faults in turn
 . "$(dirname "$0")/lib.sh"
 
 # rules KEY…: one service on r1 to r3 with these keys.
@@ -12,7 +12,7 @@ rules() {
     printf '%s\n' "$@"
     for n in 1 2 3; do printf '[[service.server]]\nname = "r%d"\naddress = "10.0.0.2%d"\n' $n $n; done
   } >"$SCRATCH/rules.toml"
-  on d1 lvs-agent apply "$SCRATCH/rules.toml" >/dev/null 2>&1 || give_up "the rules are refused: $*"
+  on d1 lvs-agent apply "$SCRATCH/rules.toml" >/dev/null 2>&1 || give_up "the configuration is refused: $*"
   sleep 2
   settles
 }
@@ -24,7 +24,8 @@ well() { served && not critical; }
 settles() { POLL=0.5 wait_until 40 well || give_up "the cluster does not settle: $(cat "$SCRATCH/health")"; }
 
 PLANTED=0
-# planted NAME: clients fail now. Soon they are served again, or `health` is critical on a bystander.
+# planted NAME: clients fail now. Soon either they are served again, or `health` is critical on an
+# unaffected node.
 planted() {
   PLANTED=$((PLANTED + 1)) OUTCOME=''
   expect "$1: clients fail" not served

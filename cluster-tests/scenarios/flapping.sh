@@ -1,9 +1,10 @@
 #!/bin/bash
-# A web server that comes and goes every two seconds changes the directors' kernels four times a minute at most; status says why it is kept out, and once it stays up it is back.
+# A web server that flaps every two seconds causes at most four IPVS changes a minute. `explain`
+# shows why it is held back, and it returns once it is stable.
 . "$(dirname "$0")/lib.sh"
 
 expect "the cluster serves at first" wait_until 20 serves
-# edges SECONDS: how often r1 goes into or out of d1's kernel.
+# edges SECONDS: counts how often r1 enters or leaves rotation on d1.
 edges() {
   local end now before after count=0
   now_ms now
@@ -28,7 +29,7 @@ done
 join_line edges
 expect_le "changes of the kernel within a minute" "$LINE" 4
 expect_ge "changes of the kernel within a minute" "$LINE" 3
-expect "explain has said why it is out" grep -m 1 "held back for flapping" "$SCRATCH/explained"
-expect "explain has said for how long it must stay up yet" grep -m 1 "must stay up for up to .* more" "$SCRATCH/explained"
+expect "explain showed why it is out" grep -m 1 "held back for flapping" "$SCRATCH/explained"
+expect "explain showed how long it must stay up" grep -m 1 "must stay up for up to .* more" "$SCRATCH/explained"
 expect "it is back once it stays up" wait_until 70 both sends_to r1
 no_panic

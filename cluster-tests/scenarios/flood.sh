@@ -1,6 +1,7 @@
 #!/bin/bash
-# 10,000 random and 10,000 mutated datagrams and frames at every open port, with --long 100,000: no request fails, no lease is lost, memory stays flat.
-# lab: --cluster none --timeout 1500 -- with --long it sends 800,000 datagrams and frames, each of which kernel and agent handle
+# Every open port receives 10,000 random and 10,000 mutated datagrams or frames (100,000 with
+# --long). No request fails, no lease is lost, and memory stays flat.
+# lab: --cluster none --timeout 1500 -- with --long, kernel and agent process 800,000 datagrams and frames
 . "$(dirname "$0")/lib.sh"
 
 COUNT=$(in_short 10000 100000) most_ms=$(in_short 10000 80000)
@@ -11,7 +12,7 @@ victim=$(holder)
 rss_kb() { on "$1" cat $(agent-pids "$1" | sed 's|.* \(.*\)|/proc/\1/status|') | awk '/^VmRSS/ { sum += $2 } END { print sum }'; }
 drops() { on "$1" awk '$2 ~ /:1CE[89]$/ { sum += $NF } END { print sum + 0 }' /proc/net/udp; }
 
-# What is mutated: gossip and leases of a whole cluster, and the connections of a node that starts.
+# Capture the input for mutation: gossip, lease traffic, and the connections of a starting node.
 start capture capture "$SCRATCH/real.pcap" --for 12
 sleep 1
 stop-agent r3 && start-agent r3
@@ -38,7 +39,7 @@ sleep 5
 after=$(rss_kb "$victim")
 expect_le rss_after_kb "$after" $((before * 110 / 100))
 expect_eq "guards and workers" "$(pids d1 d2 r1 r2 r3)" "$everybody"
-expect "nobody panicked" no_panic
-expect_eq "who is not heard" "$(unheard d1)" ""
+expect "no agent panicked" no_panic
+expect_eq "unreachable nodes" "$(unheard d1)" ""
 expect "the cluster takes changes" on d1 lvs-agent apply "$LVS_LAB_CLUSTER"
 undisturbed

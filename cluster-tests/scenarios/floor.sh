@@ -1,10 +1,12 @@
 #!/bin/bash
-# A check that is wrong everywhere empties no pool: its floor stays in, or the sorry server answers, which may be the director itself; below the quorum, too. With `inhibit` a server that fails stays with weight 0.
-# lab: -- the servers of a pool fail and come back, again and again
+# A check that fails everywhere does not empty the pool: `floor` servers stay in rotation, or the
+# sorry server answers, which may be the director itself. The sorry server also takes over below
+# `quorum`. With `inhibit`, a failed server stays with weight 0.
+# lab: -- the pool fails and recovers many times
 . "$(dirname "$0")/lib.sh"
 
 expect "the cluster serves" wait_until 20 serves
-# pool PORT KEYS SERVERS: the service, whose servers are checked at this port.
+# pool PORT KEYS SERVERS: applies a service whose servers are checked on PORT.
 pool() {
   {
     printf '[[vip]]\nname = "web"\naddresses = ["%s"]\ninterface = "eth0"\n' "$VIP"
@@ -15,7 +17,7 @@ pool() {
   said on d1 lvs-agent apply "$SCRATCH/pool.toml"
 }
 in_pool() { [ "$(on "$(holder)" ipvsadm -Sn | grep -c -- '-a ')" = "$1" ]; }
-# wrong NAME COUNT KEYS: the checks of all servers fail under traffic, and so many stay in.
+# wrong NAME COUNT KEYS: all checks fail under traffic, and COUNT servers stay in rotation.
 wrong() {
   pool 80 "$3" "1 2 3"
   expect "$1: all are in" wait_until 10 in_pool 3
@@ -28,7 +30,7 @@ wrong() {
 }
 wrong "by default" 1 ""
 kept() { on "$1" lvs-agent status --json | grep -q "kept in, or too few servers of this pool would remain"; }
-expect "status says why it stays" kept d1
+expect "status reports why it stays" kept d1
 expect "on a real server, too" kept r2
 expect_eq "problems of the pool there" "$(status r2 '.problems[] | select(test("no server in its pool"))')" ""
 wrong "floor of two" 2 "floor = 2"
@@ -44,7 +46,7 @@ join_line probe
 expect_eq "sorry server: failed requests" "$(value failed "$LINE")" 0
 expect_ge "sorry server: its requests" "$(requests r3 "$LINE")" 199
 
-# Directors may be their own: the web server of the one that holds the VIP answers, and where the VIP goes, that of the next.
+# A director can be its own sorry server: the local web server of the current holder answers.
 for host in d1 d2; do start web-$host on $host web $host 80; done
 pool 9 '[service.sorry_server]\naddress = "127.0.0.1"' "1 2"
 itself() { on "$1" ipvsadm -Ln | grep -q "127.0.0.1:80 .*Route"; }
@@ -57,11 +59,11 @@ expect "director itself: the VIP moves to $next" said on d1 lvs-agent switchover
 join_line probe
 expect_le "director itself: outage (ms)" "$(value outage_ms "$LINE")" 1100
 for host in "$former" "$next"; do expect_ge "director itself: requests of $host" "$(requests "$host" "$LINE")" 50; done
-expect "director itself: the web servers ran until here" end web-d1 web-d2
+expect "director itself: the web servers ran to the end" end web-d1 web-d2
 pool 80 '[service.sorry_server]\naddress = "10.0.0.23"\nport = 80\nsource_nat = true' "1 2"
 expect "sorry server: it goes when the others are back" wait_until 25 in_pool 2
 
-# Below its quorum a service gives way to the sorry server, though one of its servers is well.
+# Below `quorum` the sorry server takes over, although one server is healthy.
 pool 80 'quorum = 2\n[service.sorry_server]\naddress = "10.0.0.23"\nport = 80\nsource_nat = true' "1 2"
 expect "quorum: both servers are in" wait_until 10 in_pool 2
 crash-web r2
@@ -86,7 +88,7 @@ start probe on c probe http "http://$VIP/" --every 10 --for 2
 join_line probe
 expect_eq "inhibit: failed requests" "$(value failed "$LINE")" 0
 told() { on d1 lvs-agent status --json | grep -q "it stays in IPVS with weight 0"; }
-expect "inhibit: status says so" told
+expect "inhibit: status reports it" told
 start-web r1
 expect "inhibit: r1 has its weight again" wait_until 10 not inhibited
 no_panic

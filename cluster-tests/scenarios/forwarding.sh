@@ -1,23 +1,27 @@
 #!/bin/bash
-# Each way of forwarding carries real requests to every server, with what it needs put in place on both sides, put back when somebody undoes it, and gone after `leave`.
-# lab: --gate --packages nft:nftables -- six ways of forwarding, one after the other
+# Each forwarding method carries requests to every server. The kernel settings that it needs are
+# applied on both sides, restored after manual changes, and removed by `leave`.
+# lab: --gate --packages nft:nftables -- six forwarding methods in turn
 . "$(dirname "$0")/lib.sh"
 
 expect "the cluster serves at first" wait_until 20 serves
 on r2 sysctl -qw net.ipv4.conf.all.rp_filter=1
-# What the agent changes on a machine, as people see it. Tunnel devices may stay: their modules are loaded.
+# Prints the network state that the agent may change. Tunnel devices are ignored, because they
+# remain while their modules are loaded.
 machine() {
   on "$1" sh -c 'ip -o addr | sed "s/valid_lft.*//"; ip rule; ip route show table all; ip -o link | grep -o "^.*[<,]UP[,>]" | cut -d: -f2; ip fou show
     grep . /proc/sys/net/ipv4/conf/*/rp_filter /proc/sys/net/ipv4/conf/*/arp_ignore /proc/sys/net/ipv4/conf/*/arp_announce /proc/sys/net/ipv4/conf/*/send_redirects /proc/sys/net/ipv4/ip_forward' |
     grep -vE "tunl0|gre0|gretap0|erspan0|sit0"
 }
 
-# echoed PORT: what goes through the service one way and back, as the kernel's own tests of IPVS send a file.
+# echoed PORT: sends a file through the service and compares the echo, like the kernel's IPVS
+# selftests.
 head -c 32000 /dev/urandom | base64 -w 0 | head -c 32000 >"$SCRATCH/file"
 echoed() {
   on c timeout 10 bash -c 'exec 3<>"/dev/tcp/$1/$2" && { cat "$3" >&3 & head -c 32000 <&3 | cmp - "$3"; }' - "$VIP" "$1" "$SCRATCH/file"
 }
-# forwarded NAME KEYS: the service by this method, at port 8080 where ports can be changed.
+# forwarded NAME KEYS: applies the service with this method and tests it. NAT also translates the
+# port, from 8080.
 forwarded() {
   local port=80
   [[ $1 = nat* ]] && port=8080
@@ -31,7 +35,8 @@ forwarded() {
     done
   } >"$SCRATCH/$1.toml"
   said on d1 lvs-agent apply "$SCRATCH/$1.toml" || return
-  # Until then packets may still come by the former way, or to a server that does not know the new one yet.
+  # Until every node has applied it, packets may still use the old method or reach an unprepared
+  # server.
   in_every_kernel() { [ "$(status d1 '.cluster.revision as $new | [.nodes[].revision == $new] | all')" = true ]; }
   expect "$1: every node's kernel has it" wait_until 15 in_every_kernel
   all_in() { [ "$(status d1 '[.services[0].servers[] | select(.state == "in")] | length')" = 3 ]; }
@@ -45,19 +50,19 @@ forwarded() {
   for n in 1 2 3; do expect_ge "$1: requests of r$n" "$(requests r$n "$LINE")" 50; done
 }
 
-# What d1 does as a director: connection tracking of IPVS, whether it forwards packets of others, and tells them of shorter ways.
+# Prints d1's sysctls for IPVS conntrack, IP forwarding and ICMP redirects.
 on_director() { on d1 sysctl -n net.ipv4.vs.conntrack net.ipv4.ip_forward net.ipv4.conf.{all,eth0}.send_redirects | tr '\n' ' '; }
 untranslated=$(on_director)
 
-# As r2 is without the agent's doing.
+# Record r2's state without the agent's changes.
 on r2 lvs-agent withdraw >/dev/null
 addresses_settled() { ! on r2 ip -o addr | grep -q tentative; }
-expect "r2: the kernel has looked for duplicates of its addresses" wait_until 5 addresses_settled
+expect "r2: duplicate address detection has finished" wait_until 5 addresses_settled
 machine r2 >"$SCRATCH/r2.before"
 stop-agent r2 && start-agent r2
 expect "r2 is back" wait_until 20 serves
 
-# What a client sends in one segment, without the 12 bytes of TCP's timestamps.
+# The client's TCP MSS, which excludes 12 bytes of timestamp option.
 segments() { on c bash -c 'exec 3<>"/dev/tcp/$1/80" && ss -tinH dst "$1" | grep -o " mss:[0-9]*"' - "$VIP" | head -n 1; }
 forwarded nat 'forward = "nat"'
 has_way() { on r1 ip rule | grep -q "^7400:.* fwmark 0x10../0x103f lookup"; }
@@ -65,7 +70,7 @@ expect "nat: answers of port 80 go back through the director" has_way
 expect_eq "nat: connection tracking, forwarding and redirects of d1" "$(on_director)" "0 1 0 0 "
 expect "nat: no VIP on the real server" not vip_on_lo r1
 on r1 ip rule del priority 7400
-expect "nat: somebody takes the rule away, and it is back" wait_until 3 has_way
+expect "nat: a deleted policy rule is restored" wait_until 3 has_way
 holder_now=$(holder)
 start probe on c probe http "$URL" --every 5 --for 3
 sleep 1
@@ -76,7 +81,7 @@ power-on "$holder_now"
 expect "nat: both directors are there again" wait_until 30 hears d1 d2
 forwarded nat-from-director 'forward = "nat"\nsource_nat = true'
 expect "nat from the director's address: real servers need no route" not has_way
-# A service on all ports names none by which its answers could be known.
+# A service on all ports has no source port that identifies its responses.
 {
   printf '[[vip]]\nname = "web"\naddresses = ["%s"]\ninterface = "eth0"\n' "$VIP"
   printf '[[service]]\nname = "http"\nvip = "web"\nport = "all"\nforward = "nat"\npersistence = {}\n'
@@ -93,8 +98,8 @@ expect "tun: nothing is left of nat" not has_way
 expect_eq "tun: connection tracking, forwarding and redirects of d1, as before nat" "$(on_director)" "$untranslated"
 on r2 ip link set tunl0 down
 is_up() { on r2 ip -o link show tunl0 | grep -q "[<,]UP"; }
-expect "tun: somebody sets the tunnel down, and it is up again" wait_until 3 is_up
-# Meanwhile clients' packets did not reach r2, which checks may have noticed.
+expect "tun: a tunnel that is set down is brought up again" wait_until 3 is_up
+# Checks may have failed on r2 while the tunnel was down.
 sleep 2
 expect "tun: both directors send to all" wait_until 10 both sends_to_all
 forwarded gre 'forward = "tun"\ntunnel = "gre"'
@@ -105,7 +110,7 @@ is_gone() { ! on r1 sh -c 'ip rule; ip fou show; ip -o link' | grep -qE "7400:|p
 expect "dr: nothing is left of the others" wait_until 3 is_gone
 expect_eq "dr: clients send segments of a whole packet" "$(segments)" " mss:1448"
 
-# Ports by list and range on a range of addresses: the web servers listen on 7 and 80.
+# A port list and range on an address range. The web servers listen on ports 7 and 80.
 {
   printf '[[vip]]\nname = "web"\naddresses = ["%s-10.0.0.103"]\ninterface = "eth0"\n' "$VIP"
   printf '[[service]]\nname = "http"\nvip = "web"\nport = [7, "79-81"]\nscheduler = "rr"\n'
@@ -116,7 +121,7 @@ answered_on_each() { for n in 100 101 103; do on c curl -sf -m 0.3 -o /dev/null 
 expect "the port amid a range is answered on the first, a middle and the last address" wait_until 15 answered_on_each
 expect "another port of the list answers, too" echoed 7
 
-# A real server that has had every role leaves, and is as it was before it joined.
+# After all these methods, `leave` restores the server's original state.
 expect "r2 leaves" said on r2 lvs-agent leave --yes
-expect_eq "what is left on r2" "$(diff "$SCRATCH/r2.before" <(machine r2))" ""
+expect_eq "leftovers on r2" "$(diff "$SCRATCH/r2.before" <(machine r2))" ""
 no_panic

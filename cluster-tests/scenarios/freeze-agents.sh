@@ -1,9 +1,10 @@
 #!/bin/bash
-# Guard, worker, or both of the holder are stopped (SIGSTOP) for 10 s and go on: at no sample do two MACs answer ARP, and clients wait a lease at most.
+# The holder's guard, worker or both are stopped with SIGSTOP for 10 s. Two MACs never answer ARP,
+# and the outage is at most one lease.
 # lab:
 . "$(dirname "$0")/lib.sh"
 
-# frozen WHICH…: these processes of the holder are stopped for 10 s.
+# frozen PROCESS…: stops these processes of the holder for 10 s.
 frozen() {
   local first name which=("$@")
   name=$(IFS=_ && echo "${which[*]}") first=$(holder)
@@ -30,6 +31,7 @@ frozen() {
 OUTAGE=50
 frozen guard worker
 frozen guard
-# The guard holds the VIP and kills a worker that hangs; its successor has the rules within 10 s.
+# The guard keeps the VIP and kills the hung worker. The new worker has the configuration within 10
+# s.
 OUTAGE=10
 frozen worker

@@ -1,10 +1,13 @@
 #!/bin/bash
-# As many services and servers as a cluster file may have: applied, in both kernels, exported, kept over a restart of a worker; one more is refused with limit and number.
-# lab: --time real --cluster none --real-servers 1 --memory 6144 --timeout 900 --rarely -- a third of a million entries of IPVS take their time
+# A cluster file with the maximum number of services and servers is applied, reaches both kernels,
+# is exported and survives a worker restart. One more service is rejected with the limit and the
+# count.
+# lab: --time real --cluster none --real-servers 1 --memory 6144 --timeout 900 --rarely -- it installs about 330,000 IPVS entries
 . "$(dirname "$0")/lib.sh"
 
 SERVICES=${SERVICES:-65536} SERVERS=${SERVERS:-4}
-# file SERVICES WEIGHT: services by turns on two addresses; the weight is that of one server of the sixth service.
+# file SERVICES WEIGHT: services alternate between two addresses. WEIGHT applies to one server of
+# the sixth service.
 file() {
   printf '[[vip]]\nname = "web"\naddresses = ["%s", "10.0.0.101"]\ninterface = "eth0"\n' "$VIP"
   awk -v services="$1" -v servers="$SERVERS" -v weight="$2" -v vip="$VIP" 'BEGIN {
@@ -26,9 +29,9 @@ now_ms begun
 on d1 lvs-agent apply "$SCRATCH/full.toml" >"$SCRATCH/applied" || give_up "it is not applied"
 now_ms returned
 figure apply_ms $((returned - begun))
-expect "the changes are not a third of a million lines" [ "$(wc -l <"$SCRATCH/applied")" -lt 1100 ]
+expect "apply prints a summary of the changes" [ "$(wc -l <"$SCRATCH/applied")" -lt 1100 ]
 entries() { [ "$(on "$1" grep -c '^  -> ' /proc/net/ip_vs)" = $((SERVICES * SERVERS + 1)) ]; }
-# Counting all of them takes the guest's only processor for seconds.
+# Check the last service first: counting all entries occupies the guest's only CPU for seconds.
 has_last() { on "$1" ipvsadm -Ln -t "10.0.0.101:$((SERVICES / 2))" 2>&1 | grep -qF "10.0.1.$SERVERS:"; }
 full() { has_last d1 && has_last d2 && entries d1 && entries d2; }
 POLL=2 expect "both directors have all of it" wait_until 300 full
@@ -75,7 +78,7 @@ pid=$(agent-pids d2 | awk '$1 == "worker" { print $2 }')
 kill -9 "$pid"
 now_ms begun
 restarted() { [ "$(status d2 .counts.servers)" = $((SERVICES * SERVERS)) ] && [ "$(agent-pids d2 | awk '$1 == "worker" { print $2 }')" != "$pid" ]; }
-POLL=0.5 expect "the worker of d2 is back with all rules" wait_until 60 restarted
+POLL=0.5 expect "the worker of d2 is back with the whole configuration" wait_until 60 restarted
 now_ms now
 figure restart_ms $((now - begun))
 no_panic

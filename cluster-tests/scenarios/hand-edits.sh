@@ -1,5 +1,6 @@
 #!/bin/bash
-# Hand edits of our entries, of the VIP, and of what the rules choose of IPVS itself are put back within a second, in a large table within some; a foreign service is left alone.
+# Manual changes to the agent's IPVS entries, the VIP and the configured IPVS settings are reverted
+# within a second, or a few seconds in a large table. A foreign service is left alone.
 # lab: --gate --both-kernels --real-too
 . "$(dirname "$0")/lib.sh"
 
@@ -11,17 +12,18 @@ before=$(on "$director" ipvsadm -Sn)
 same() { [ "$(on "$director" ipvsadm -Sn)" = "$before" ]; }
 edit() { # NAME ARGS of ipvsadm
   on "$director" ipvsadm "${@:2}" || give_up "ipvsadm ${*:2}"
-  expect "$1 by hand is put back" wait_until 3 same
+  expect "$1 manually is restored" wait_until 3 same
   expect_le "$1_back_ms" "$WAITED" 1000
 }
 edit removal_of_a_server -d -t "$VIP:80" -r 10.0.0.21:80
 edit another_weight -e -t "$VIP:80" -r 10.0.0.22:80 -g -w 9
 edit a_server_too_many -a -t "$VIP:80" -r 10.0.0.77:80 -g
 edit removal_of_the_service -D -t "$VIP:80"
-# The VIP itself: the guard puts it back when it next tells the kernel of a renewal, nobody else takes it, and the log has it as drift.
+# The guard restores a deleted VIP when it next refreshes the address lifetime. No other director
+# takes it, and it is logged as drift.
 mark
-on "$director" ip addr del "$VIP/32" dev eth0 || give_up "the vip stays"
-expect "removal of the vip by hand is put back" wait_until 3 holds "$director"
+on "$director" ip addr del "$VIP/32" dev eth0 || give_up "the VIP stays"
+expect "removal of the VIP manually is restored" wait_until 3 holds "$director"
 expect_le "removal_of_the_vip_back_ms" "$WAITED" 1000
 sleep 2
 since() { tail -n +$((MARK[$LVS_LAB_LOG/$1.agent.log] + 1)) "$LVS_LAB_LOG/$1.agent.log" | grep -cE -- "$2"; }
@@ -32,33 +34,36 @@ on d1 lvs-agent apply "$LVS_LAB_CLUSTER"
 sleep 2
 expect_eq "the foreign service after apply" "$(on "$director" ipvsadm -Sn | grep 10.0.0.99)" "$foreign"
 
-# Of a table of 800 services and destinations the agent reads a slice at a time. Neither edit is in the kernel's text of the table.
+# The agent reads a table of 800 services and destinations in slices. Neither of the edits below
+# shows in /proc/net/ip_vs.
 {
   cat "$LVS_LAB_CLUSTER"
   printf '\n[[service]]\nname = "many"\nvip = "web"\nport = "2000-2199"\nscheduler = "sh"\n'
   for n in 1 2 3; do printf '[[service.server]]\nname = "r%d"\naddress = "10.0.0.2%d"\n' $n $n; done
 } >"$SCRATCH/many.toml"
 expect "a service of 200 ports is applied" said on d1 lvs-agent apply "$SCRATCH/many.toml"
-# Debian's kernel for User-Mode Linux leaves some out in /proc/net/ip_vs.
+# Debian's User-Mode Linux kernel omits some entries from /proc/net/ip_vs.
 has_many() { [ "$(on "$director" ipvsadm -Sn | grep -c ' -r ')" -ge 600 ]; }
 expect "$director has it" wait_until 10 has_many
-# Until then the agent has read the table whole, and knows that it is large.
+# Give the agent time to read the whole table and switch to slices.
 sleep 3
-# In real time all agents share a processor that the table keeps busy: there the limit is that of decision 97.
+# In real time all agents share one CPU, which the table keeps busy, so allow the design limit of a
+# minute for a full pass.
 limit=10
 [ "$LVS_LAB_TIME" = virtual ] || limit=60
-hidden_edit() { # NAME WORDS ARGS of ipvsadm: the agent logs that it found WORDS.
+hidden_edit() { # NAME WORDS ARGS…: runs ipvsadm with ARGS, and expects the agent to log WORDS.
   mark
   on "$director" ipvsadm "${@:3}" || give_up "ipvsadm ${*:3}"
-  expect "$1 by hand is found" wait_until $((limit + 5)) logged "putting it back.*$2" "$director"
+  expect "$1 manually is found" wait_until $((limit + 5)) logged "putting it back.*$2" "$director"
   expect_le "$1_found_ms" "$WAITED" $((limit * 1000))
 }
 is_clean() { [ "$(on "$director" lvs-agent ipvs save | grep -cE -- '-x 7|sh-port')" = 0 ]; }
 hidden_edit a_threshold "thresholds 0\.\.7" -e -t "$VIP:2150" -r 10.0.0.22:2150 -g -w 1 -x 7
 hidden_edit a_flag_of_the_scheduler "flags 0x10" -E -t "$VIP:2199" -s sh -b sh-port
-expect "both are put back" wait_until 3 is_clean
+expect "both are restored" wait_until 3 is_clean
 
-# What the rules choose of IPVS itself is held, and as it was once the director is withdrawn. A name that the kernel has not is told, and hinders nothing.
+# Configured IPVS sysctls and timeouts are enforced, and restored on `withdraw`. An unknown sysctl
+# is reported and blocks nothing.
 standby=$(other "$director")
 chosen() { on "$1" sh -c 'sysctl -n net.ipv4.vs.sloppy_tcp && ipvsadm -L --timeout' | awk '{ printf "%s ", (NF > 1 ? $(NF - 2) : $1) }'; }
 is_chosen() { [ "$(chosen "$1")" = "1 1200 " ]; }
@@ -68,16 +73,16 @@ expect "a sysctl and a timeout are chosen" said on d1 lvs-agent apply "$SCRATCH/
 expect "apply warns of a name that kernels have not" grep -qF "d1, d2 has no sysctl net.ipv4.vs.no_such_name" "$SCRATCH/said"
 expect "both directors have them" wait_until 5 both is_chosen
 has_applied() { [ "$(status d1 ".cluster.revision as \$now | any(.nodes[]; .name == \"$1\" and .revision == \$now)")" = true ]; }
-expect "their kernels are as the rules want them" wait_until 5 both has_applied
-on "$standby" sh -c 'sysctl -qw net.ipv4.vs.sloppy_tcp=0 && ipvsadm --set 77 0 0' || give_up "they cannot be changed by hand"
-expect "a sysctl and a timeout changed by hand are put back" wait_until 3 is_chosen "$standby"
+expect "both directors have applied the revision" wait_until 5 both has_applied
+on "$standby" sh -c 'sysctl -qw net.ipv4.vs.sloppy_tcp=0 && ipvsadm --set 77 0 0' || give_up "they cannot be changed manually"
+expect "a sysctl and a timeout changed manually are restored" wait_until 3 is_chosen "$standby"
 expect_le "chosen_back_ms" "$WAITED" 1000
-# One director may have another value than all.
+# A sysctl can be overridden for one director.
 for_itself() { [ "$(on "$1" sysctl -n net.ipv4.vs.sloppy_sctp)" = "$2" ]; }
-expect "$director has what is chosen for all" for_itself "$director" 1
-on "$standby" sysctl -qw net.ipv4.vs.sloppy_sctp=1 || give_up "it cannot be changed by hand"
-expect "$standby gets back what is chosen for it alone" wait_until 3 for_itself "$standby" 0
-expect "status tells of the name" problem d1 "has no sysctl net\.ipv4\.vs\.no_such_name"
-expect "and of nothing that is not as the rules want it" not problem "$standby" "cannot find"
+expect "$director has the cluster-wide value" for_itself "$director" 1
+on "$standby" sysctl -qw net.ipv4.vs.sloppy_sctp=1 || give_up "it cannot be changed manually"
+expect "$standby's override is restored" wait_until 3 for_itself "$standby" 0
+expect "status names the unknown sysctl" problem d1 "has no sysctl net\.ipv4\.vs\.no_such_name"
+expect "no other drift is reported" not problem "$standby" "cannot find"
 expect "$standby is withdrawn" said on "$standby" lvs-agent withdraw
-expect_eq "what was chosen, on $standby" "$(chosen "$standby")" "$before"
+expect_eq "the original settings on $standby" "$(chosen "$standby")" "$before"

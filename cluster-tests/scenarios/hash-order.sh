@@ -30,7 +30,7 @@ expect "r1 is back in its place" wait_until 3 both ordered
 survived reordering 250
 expect_eq expire_nodest_conn "$(on d1 sysctl -n net.ipv4.vs.expire_nodest_conn)" 1
 printf -- '-d -t %s:80 -r 10.0.0.21:80\n-a -t %s:80 -r 10.0.0.21:80 -g -w 1\n' "$VIP" "$VIP" | on d1 ipvsadm -R
-expect "a hand edit of the order is put back" wait_until 3 ordered d1
+expect "a hand edit of the order is restored" wait_until 3 ordered d1
 
 # mh remembers the former weight of a drained server, which a rebooted director never saw.
 schedule mh 'scheduler_flags = ["mh-fallback"]'
@@ -41,4 +41,4 @@ power-off "$standby" && wait_until 5 not could_take "$standby" && power-on "$sta
 wait_until 30 could_take "$standby" && said on "$standby" lvs-agent switchover web --wait
 expect "the rebooted director holds the VIP" wait_until 2 holds "$standby"
 expect_eq "mh with a drained server: clients there" "$(mapping "http://$VIP/")" "$first"
-expect "nobody panicked" no_panic
+expect "no agent panicked" no_panic

@@ -1,5 +1,6 @@
 #!/bin/bash
-# `health` exits as a Nagios plugin does, `status` opens with the verdict, and a critical condition is logged and becomes one event.
+# `health` exits like a Nagios plugin, `status` starts with the overall state, and a critical
+# condition is logged and produces one event.
 . "$(dirname "$0")/lib.sh"
 
 # exits CODE HOST [ARGUMENT…]: `health` prints one line and exits with this code.

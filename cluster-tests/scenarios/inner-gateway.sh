@@ -1,8 +1,10 @@
 #!/bin/bash
-# Clients and servers are on networks of their own, that of the clients a VLAN: the VIP and the servers' gateway are on two interfaces of one director, and move together when either link is cut. A stranger that answers for the gateway is named.
+# Clients (on a VLAN) and servers are on separate networks. The VIP and the servers' gateway address
+# are on two interfaces of one director, and move together when either link fails. A foreign host
+# that answers for the gateway is reported.
 . "$(dirname "$0")/lib.sh"
 
-# The clients' network, a VLAN. Servers have no way there but by the gateway address.
+# The clients' VLAN. Servers reach it only through the gateway address.
 OUTER=10.0.1.100 INNER=10.0.0.99
 ip link add br1 type bridge stp_state 0 forward_delay 0 mcast_snooping 0 && ip link set br1 up
 for host in c d1 d2; do
@@ -29,11 +31,11 @@ place() { on "$first" ip -o addr show "$1" | grep -q "inet $2/32"; }
 expect "the VIP is on eth1.100" place eth1.100 $OUTER
 expect "the gateway address is on eth0" place eth0 $INNER
 told_where() { on "$second" lvs-agent status | grep -q "$INNER on eth0"; }
-expect "status says where it is" told_where
+expect "status reports where it is" told_where
 verified() { on "$first" lvs-agent verify >"$SCRATCH/verified"; }
-expect "verify finds nothing amiss" wait_until 10 verified
+expect "verify finds no problem" wait_until 10 verified
 
-# moves NAME BOUND COMMAND…: the other director takes both.
+# moves NAME BOUND COMMAND…: after COMMAND, the other director takes both addresses.
 moves() {
   local from to
   from=$(holder $OUTER) to=$(other "$(holder $OUTER)")
@@ -54,10 +56,10 @@ moves "inner link cut" 400 cut_inner
 ip link set "$second-0" up
 moves "power off" 400 power-off
 
-# Servers would send their answers to it.
+# A foreign host with the gateway address would receive the servers' responses.
 MAC=02:00:0a:00:00:42
 ip netns add stranger && ip link add stranger-0 type veth peer name eth0 address $MAC netns stranger && ip link set stranger-0 master br0 up
 ip -n stranger addr add $INNER/32 dev eth0 && ip -n stranger link set eth0 up
 named() { problem r1 "$INNER of VIP group web, which $second holds, is also answered by $MAC, which is no member's"; }
-expect "status names a stranger that answers for the gateway" wait_until 20 named
+expect "status names a foreign host that answers for the gateway" wait_until 20 named
 expect "no panic" no_panic

@@ -1,5 +1,7 @@
 #!/bin/bash
-# Nodes with addresses of IPv6 alone form a cluster and serve a VIP of IPv6, which moves when its holder loses its power; open connections live on, whether directors tell each other of them by IPv6 or by the default group of IPv4. verify finds nothing wrong. A node with an address of IPv4 is refused.
+# IPv6-only nodes form a cluster and serve an IPv6 VIP, which fails over on power loss. Open
+# connections survive with an IPv6 sync group and with the default IPv4 group. `verify` passes, and
+# a node with an IPv4 address is rejected.
 # lab: --cluster none
 . "$(dirname "$0")/lib.sh"
 
@@ -10,13 +12,13 @@ configured() { said on "$1" lvs-agent configure --no-service --force --node "$@"
 have_vip() { local host && for host in d1 d2; do ! on $host ip -o addr show dev eth0 2>/dev/null | grep -q " $V6/" || printf %s $host; done; }
 one_has_vip() { [[ $(have_vip) =~ ^d.$ ]]; }
 serves_v6() { on c curl -sf -m 0.3 -o /dev/null "http://[$V6]/"; }
-# lives GROUP: the connection that was opened 4 s before its director lost its power.
-lives() { join_line live && expect_eq "an open connection that was told of by $1" "$(value end "$LINE")" alive; }
+# lives GROUP: expects that the connection opened before the power loss is still alive.
+lives() { join_line live && expect_eq "an open connection synced through $1" "$(value end "$LINE")" alive; }
 three_vote() { [ "$(status d1 '.cluster.voters | length')" = 3 ]; }
 
 for host in c d1 d2 r1; do only_v6 $host; done
 expect "configure on d1" configured d1 --roles director
-expect "it takes the address of IPv6" grep -qF "address $(v6 d1), the only one of this machine, on eth0" "$SCRATCH/said"
+expect "it takes the IPv6 address" grep -qF "address $(v6 d1), the only one of this machine, on eth0" "$SCRATCH/said"
 expect "configure on d2, with a seed" configured d2 --roles director --seeds "[$(v6 d1)]"
 expect "configure on r1" configured r1 --roles real-server
 start-agent d1 d2 r1
@@ -29,7 +31,7 @@ expect "r1 joins by an address in brackets" said on r1 lvs-agent join "[$(v6 d1)
   printf '[[service]]\nname = "http"\nvip = "web"\nport = 80\n[service.check]\ntype = "http"\n'
   printf '[[service.server]]\nname = "r1"\naddress = "%s"\n[ipvs.sync]\ngroup = "ff02::81"\n' "$(v6 r1)"
 } >"$SCRATCH/six.toml"
-expect "a VIP of IPv6 is applied" said on d1 lvs-agent apply "$SCRATCH/six.toml"
+expect "a IPv6 VIP is applied" said on d1 lvs-agent apply "$SCRATCH/six.toml"
 expect "it serves" wait_until 20 serves_v6
 expect "all three vote" wait_until 30 three_vote
 expect "one director has the VIP" one_has_vip
@@ -43,21 +45,21 @@ sleep 1
 power-off "$former"
 join_line probe
 expect_le failover_outage_ms "$(value outage_ms "$LINE")" 500
-expect_eq "who has the VIP" "$(have_vip)" "$(other "$former")"
+expect_eq "the director with the VIP" "$(have_vip)" "$(other "$former")"
 lives ff02::81
-# It comes back without its address, and its agent waits for that.
+# It boots without its address, and the agent waits for it.
 power-on "$former"
 only_v6 "$former"
-expect "the former holder is heard again" wait_until 30 hears "$(other "$former")" "$former"
+expect "the former holder is reachable again" wait_until 30 hears "$(other "$former")" "$former"
 expect "nothing is wrong afterwards" wait_until 30 said on r1 lvs-agent verify
 
-# r2 is reached by both, and its agent.toml says the address of IPv4.
+# r2 has both families, but its agent.toml names the IPv4 address.
 has_v6 r2
 start-agent r2
 expect "r2 answers" wait_until 10 answers r2
-refused "a node with an address of IPv4" "10\.0\.0\.22 is not of the family of 2001:db8::.*all of IPv6" on r2 lvs-agent join "$(v6 d1)" --token "$token"
+refused "a node with an IPv4 address" "10\.0\.0\.22 is not of the family of 2001:db8::.*all of IPv6" on r2 lvs-agent join "$(v6 d1)" --token "$token"
 
-# The kernel sends to the default group from 0.0.0.0 then.
+# Without an IPv4 address, the kernel sends to the default group from 0.0.0.0.
 sed -i '/^group = /d' "$SCRATCH/six.toml"
 expect "the default group is applied" said on d1 lvs-agent apply "$SCRATCH/six.toml"
 expect "both directors are fit" wait_until 30 fitness_is r1 ''

@@ -1,11 +1,13 @@
 #!/bin/bash
-# A VIP of IPv6 beside one of IPv4: both serve, move together when their holder is powered off, and are silent on real servers; by every way of forwarding. Without a majority, a director looks whether another machine has the VIP.
-# lab: --gate -- goes through every way of forwarding
+# An IPv6 and an IPv4 VIP both serve with every forwarding method, fail over together, and are not
+# advertised by real servers. Without quorum, a director checks that the VIP is unused before it
+# takes it.
+# lab: --gate -- it tests every forwarding method
 . "$(dirname "$0")/lib.sh"
 
 V6=2001:db8::100
 for host in c d1 d2 r1 r2 r3; do has_v6 $host; done
-# file METHOD-KEYS: servers by both families, each of them one machine.
+# file METHOD-KEYS: each machine is a server in both families.
 file() {
   printf '[[vip]]\nname = "web"\naddresses = ["%s", "%s"]\ninterface = "eth0"\n' "$VIP" $V6
   printf '[[service]]\nname = "http"\nvip = "web"\nport = 80\nscheduler = "rr"\n%b\n[service.check]\ntype = "http"\ninterval = "500ms"\n' "$1"
@@ -28,8 +30,8 @@ expect_eq "problems of the holder" "$(status "$(holder)" '.problems[]')" ""
 expect_eq "why the holder's kernel has no fence" "$(status "$(holder)" .no_fence)" null
 sed 's/^type = "http"$/type = "ping"/' "$SCRATCH/dr.toml" >"$SCRATCH/ping.toml"
 expect "a server answers a ping by IPv6" said on d1 lvs-agent check "$SCRATCH/ping.toml" r1-v6
-expect "and was asked for one" grep -qE '^http/r1-v6 .*passed .* answered$' "$SCRATCH/said"
-# Silent: only the holder answers for it.
+expect "the check was a ping" grep -qE '^http/r1-v6 .*passed .* answered$' "$SCRATCH/said"
+# Only the holder answers neighbour solicitations for the VIP.
 on c ip -6 neigh flush dev eth0
 on c ping -6 -c 1 -W 1 $V6 >/dev/null
 mac() { on "$1" cat /sys/class/net/eth0/address; }
@@ -50,9 +52,9 @@ has_v6 "$former"
 could() { status d1 '.vips[0].could_hold | join(" ")' | grep -qw "$1"; }
 expect "the former holder could hold them again" wait_until 30 could "$former"
 is_fit() { [ "$(status d1 '.vips[0].less_fit | length')" = 0 ]; }
-expect "and as well as the other" wait_until 30 is_fit
+expect "the former holder is not degraded" wait_until 30 is_fit
 
-# A guard and its worker die at once: the kernel stops the VIP at the end of the lease.
+# Guard and worker die together: the fence blocks the VIP when the lease expires.
 victim=$(holder)
 start six on c probe http "http://[$V6]/" --every 5 --for 3
 sleep 1
@@ -65,16 +67,18 @@ expect "the killed agent is back" wait_until 30 hears "$(other "$victim")" "$vic
 
 expect "and could hold the VIPs again" wait_until 30 could "$victim"
 
-# In good order nothing is lost: the former holder's kernel forwards what still comes, and does not say that it has the VIPs.
+# A switchover loses nothing: the former holder still forwards late packets, but no longer
+# advertises the VIPs.
 start six on c probe http "http://[$V6]/" --every 5 --for 3
 sleep 1
 expect "they are moved back" said on d1 lvs-agent switchover web --to "$victim" --wait
 join_line six
 expect_le "outage of IPv6 when they are moved (ms)" "$(value outage_ms "$LINE")" 50
-expect_eq "requests that failed then" "$(value failed "$LINE")" 0
+expect_eq "failed requests then" "$(value failed "$LINE")" 0
 expect_eq "the client's neighbour then" "$(neighbour)" "$(mac "$victim")"
 
-# by NAME KEYS: both families, forwarded like that. "nothing is down" alone would still be true of the rules before.
+# by NAME KEYS METHOD: tests both families with this method. It waits for METHOD in IPVS, since the
+# old configuration would also serve.
 by() {
   file "$2" >"$SCRATCH/$1.toml"
   expect "$1 is applied" said on d1 lvs-agent apply "$SCRATCH/$1.toml"
@@ -86,9 +90,10 @@ by tunnels 'forward = "tun"' Tunnel
 by nat 'forward = "nat"' Masq
 by nat-from-director 'forward = "nat"\nsource_nat = true' Masq
 
-# Without a majority of the voters a director looks by neighbour discovery before it takes a VIP: while the client's machine has it, none does.
+# Without quorum, a director probes by neighbour discovery before it takes a VIP. No director takes
+# it while the client has it.
 printf '[[vip]]\nname = "web"\naddresses = ["%s"]\ninterface = "eth0"\n' $V6 >"$SCRATCH/alone.toml"
-expect "a VIP of IPv6 alone is applied" said on d1 lvs-agent apply "$SCRATCH/alone.toml"
+expect "a IPv6 VIP alone is applied" said on d1 lvs-agent apply "$SCRATCH/alone.toml"
 have_v6() { local host && for host in d1 d2; do ! on $host ip -o addr show dev eth0 | grep -q " $V6/" || printf %s $host; done; }
 one_has_v6() { [[ $(have_v6) =~ ^d.$ ]]; }
 five_vote() { [ "$(status d1 '.cluster.voters | length')" = 5 ]; }
@@ -103,5 +108,5 @@ on c ip addr del $V6/128 dev eth0
 expect "one takes it when the other machine has it no more" wait_until 5 one_has_v6
 sleep 1
 expect "and one alone has it" one_has_v6
-expect_eq "by fallback" "$(status "$(have_v6)" '.vips[0].mode')" fallback
+expect_eq "in fallback mode" "$(status "$(have_v6)" '.vips[0].mode')" fallback
 no_panic

@@ -1,5 +1,7 @@
 #!/bin/bash
-# `lvs-agent ipvs` and ipvsadm show the same table in the same words, count the same, and zero the same counters; directors' counters are summed up. A table that is saved, restored into a cluster file and applied is the same again.
+# `lvs-agent ipvs` and ipvsadm print the same table and counters, and zero the same counters.
+# `--all` sums the directors' counters. A saved table that is converted to a cluster file and
+# applied is unchanged.
 # lab: --gate
 . "$(dirname "$0")/lib.sh"
 
@@ -26,7 +28,7 @@ cat >"$RULES" <<'TABLE'
 TABLE
 has_table() { on "$1" ipvsadm -Sn | diff "$RULES" - >&2; }
 
-# What two directors have counted is summed up, and zeroed on both. The kernel adds up every two seconds what it counts.
+# Counters of both directors are summed and zeroed. The kernel updates them every two seconds.
 conns() { on d1 lvs-agent ipvs list -n --stats --exact -t "$VIP:80" "$@" | awk '$1 == "TCP" { print $3 }'; }
 counts() { [ "$(conns "${@:2}")" = "$1" ]; } # COUNT OPTION…
 shown() { on d1 lvs-agent ipvs list -n --conn --all "$@" | grep -c "$(address c):.*$VIP:80 "; }
@@ -43,7 +45,7 @@ expect "two more are answered" requests_pass 2
 expect "$first has counted three connections" wait_until 10 counts 3 --node "$first"
 expect "$second has counted two" wait_until 10 counts 2 --node "$second"
 expect "both together have counted five" counts 5 --all
-# The move has copied the first three to the second director.
+# The switchover has copied the first three connections to the second director.
 expect_eq "connections to the service that are shown" "$(shown -t "$VIP:80")" 8
 expect_eq "connections by another protocol that are shown" "$(shown -u "$VIP:80")" 0
 expect "the service's counters are zeroed" said on d1 lvs-agent ipvs zero -t "$VIP:80" --all
@@ -51,7 +53,7 @@ expect "both have counted nothing since" counts 0 --all
 refused "a real server that zeroes a director's" "only directors" on r1 lvs-agent ipvs zero --node d1
 refused "a service that is not there" "no such service" on d1 lvs-agent ipvs zero -t "$VIP:81" --all
 
-# A director that is in no cluster, so that nobody else touches its table.
+# Take d2 out of the cluster, so that the agent leaves its table alone.
 said on d2 lvs-agent leave --yes || give_up "d2 does not leave"
 on d2 ipvsadm -R <"$RULES"
 on d2 ipvsadm -A -t '[2001:db8::100]:80' -s wrr -p 300 -M 64
@@ -71,10 +73,10 @@ done
 for options in "-t 10.0.0.101:80" "-t 10.0.0.101:80 --stats" "-u 10.0.0.101:53 --tun-info" "-f 8"; do
   expect "ipvs list -n $options is ipvsadm -L -n $options" same list "-L -n $options" "list -n $options"
 done
-expect "ports are called the same" same names "-L" "list"
+expect "port names match" same names "-L" "list"
 expect "ipvs save is ipvsadm -S -n" same save "-S -n" "save"
 
-# Numbers: nobody answers for this VIP, and each attempt is a connection that the director counts.
+# No server answers for this VIP, but the director counts each attempt as a connection.
 attempts() { on c sh -c "for _ in \$(seq $2); do curl -s -m 0.05 http://10.0.0.101:$1/; done; true"; } # PORT COUNT
 counted() { on d2 ipvsadm -L -n --stats --exact -t "10.0.0.101:$1" | awk '$1 == "TCP" { print $3 }'; }
 are_counted() { [ "$(counted 80) $(counted 443)" = "$1 $2" ]; }
@@ -85,21 +87,21 @@ attempts 443 2
 expect "connections to two services are counted" wait_until 10 are_counted 40 2
 per_s=$(on d2 lvs-agent ipvs list --rate -n -t 10.0.0.101:80 | awk '$1 == "TCP" { print $3 }')
 expect_ge "connections a second, as the kernel estimates them" "$per_s" 1
-expect "ipvsadm says the same" same rates "-L -n --rate" "list -n --rate"
+expect "ipvsadm shows the same rates" same rates "-L -n --rate" "list -n --rate"
 expect "those of one service are zeroed" said on d2 lvs-agent ipvs zero -t 10.0.0.101:80
 expect "the other's are not" are_counted 0 2
 on d2 sysctl -qw net.ipv4.vs.run_estimation=0 || give_up "estimation cannot be switched off"
 attempts 443 2
 sleep 3
-expect "the table is listed where the kernel adds up nothing any more" said on d2 lvs-agent ipvs list --stats -n
+expect "the table is listed where the kernel adds up nothing any longer" said on d2 lvs-agent ipvs list --stats -n
 expect "with a warning" grep -q "IPVS does not go on counting" "$SCRATCH/said"
-expect "which is true" are_counted 0 2
+expect "the counters have indeed stopped" are_counted 0 2
 
-# Into a cluster file, and from there to the directors of a cluster.
+# Convert the table to a cluster file and apply it.
 restored() { on d1 lvs-agent ipvs restore - <"$RULES" >"$SCRATCH/cluster.toml"; }
 expect "a saved table becomes a cluster file" restored
-expect "which is applied" said on d1 lvs-agent apply "$SCRATCH/cluster.toml"
+expect "the file is applied" said on d1 lvs-agent apply "$SCRATCH/cluster.toml"
 expect "and gives the director the same table" wait_until 10 has_table d1
 again() { on d1 lvs-agent ipvs save | diff "$RULES" - >&2; }
-expect "ipvs save says so, too" again
+expect "ipvs save prints the same table" again
 expect "no_panic" no_panic

@@ -1,5 +1,6 @@
 #!/bin/bash
-# How soon a real server that fails is out of both directors' kernels, and what that costs clients at 50 requests a second: its web server crashes, its host falls silent; with an agent on it and without.
+# Measures how soon a failed real server is out of IPVS on both directors, and how many of 50
+# requests a second fail. Covers a web server crash and a power loss, with and without an agent.
 # lab: --timeout 3600 -- the long form repeats everything twenty times
 . "$(dirname "$0")/lib.sh"
 
@@ -9,16 +10,17 @@ unsilence() { power-on "$1"; }
 # Without an agent a script puts the VIP on lo.
 has_no_agent() { stop-agent "$1" && on "$1" sh "$SCRATCH/lvs_real" start >/dev/null; }
 unsilence_agentless() { power-on "$1" && has_no_agent "$1"; }
-# middle VALUE…: minimum, median and maximum.
+# middle VALUE…: prints minimum, median and maximum.
 middle() { printf '%s\n' "$@" | sort -n | awk '{ value[NR] = $1 } END { print value[1], value[int((NR + 1) / 2)], value[NR] }'; }
-# fails NAME FAULT REPAIR BOUND-OF-MEDIAN BOUND-OF-MAXIMUM SERVER…: the servers fail by turns, because one that fails again and again is kept out for a while.
+# fails NAME FAULT REPAIR MEDIAN-BOUND MAX-BOUND SERVER…: the servers fail in turn, to avoid flap
+# damping.
 fails() {
   local name=$1 fault=$2 repair=$3 median_most=$4 most=$5 times=() failed=() begun now run victim lowest median highest
   shift 5
   for ((run = 0; run < RUNS; run++)); do
     victim=${*:run%$#+1:1}
     wait_until 90 serves || give_up "$name: not all servers come back"
-    # The faults fall at other points of the checks' interval each time.
+    # Shift the fault within the check interval on each run.
     sleep "$(in_short 1 15).$((run * 10 / RUNS))37"
     start probe on c probe http "http://$VIP/" --every 20 --for 30
     sleep 0.5
@@ -40,7 +42,7 @@ fails() {
   expect_le "$name.max_ms" "$highest" "$most"
 }
 sed 's/^scheduler = .*/scheduler = "rr"/' "$LVS_LAB_CLUSTER" >"$SCRATCH/rr.toml"
-on d1 lvs-agent apply "$SCRATCH/rr.toml" >/dev/null || give_up "the rules are not applied"
+on d1 lvs-agent apply "$SCRATCH/rr.toml" >/dev/null || give_up "the configuration is not applied"
 fails crash.agent crash-web start-web 100 100 r1 r2 r3
 expect_le crash.agent.failed_requests_max "$MOST_FAILED" 2
 fails silence.agent silence unsilence 700 700 r2 r3 r1

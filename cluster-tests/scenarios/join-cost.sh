@@ -1,9 +1,10 @@
 #!/bin/bash
-# 28 real servers join two directors at once: what that, and 30 nodes at rest, cost the leader in processor time. On this machine's own kernel, since in virtual time computing takes no time.
+# The leader's CPU time while 28 real servers join at once, and with 30 idle nodes. Runs on the host
+# kernel, because virtual time does not count CPU time.
 # lab: --rarely --kernel none --time real --cluster none --real-servers 28 --zones 3 --timeout 600 -- thirty agents start and join in real time, and twenty seconds are measured
 . "$(dirname "$0")/lib.sh"
 
-# The kernel need not have IPVS: no rules are applied here. What they cost is not counted.
+# No services are applied, so the kernel needs no IPVS and their cost is not measured.
 servers=$(seq -f 'r%.0f' 28)
 start-agent d1
 expect "the agent of d1 answers" wait_until 30 answers d1
@@ -19,14 +20,14 @@ join=$(token d1 --uses 28)
 leader=$(worker d1) begun=0 now=0
 now_ms begun
 cpu=$(cpu_ms "$leader") bytes=$(sent_bytes)
-# The machine may be busy with other things; then some ask again.
+# A join may time out on a busy machine, so retry.
 join_in_time() { wait_until 120 on "$1" lvs-agent join 10.0.0.11 10.0.0.12 --token "$join"; }
 for server in $servers; do join_in_time "$server" >"$SCRATCH/join.$server" 2>&1 & PIDS[$server]=$!; done
 failed=''
 for server in $servers; do wait "${PIDS[$server]}" || { failed+=" $server" && tail -n 2 "$SCRATCH/join.$server"; }; done
-expect_eq "who could not join" "$failed" ""
+expect_eq "nodes that failed to join" "$failed" ""
 heard() { [ "$(status d1 '[.nodes[] | select(.reachable)] | length')" = 30 ]; }
-expect "all 30 are heard" wait_until 60 heard
+expect "all 30 are reachable" wait_until 60 heard
 now_ms now
 figure all_in_ms $((now - begun))
 figure leader_cpu_ms_while_joining $(($(cpu_ms "$leader") - cpu))
@@ -45,4 +46,4 @@ figure r9_cpu_ms_per_s_at_rest "$(spent $(($(cpu_ms "$other") - cpu_r9)))"
 figure leader_bytes_per_s_at_rest "$(spent $(($(sent_bytes) - bytes)))"
 figure leader_memory_kb "$(awk '$1 == "VmRSS:" { print $2 }' "/proc/$leader/status")"
 figure leader "$(status d1 .cluster.leader)"
-expect "nobody panicked" no_panic
+expect "no agent panicked" no_panic

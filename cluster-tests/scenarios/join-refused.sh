@@ -1,23 +1,24 @@
 #!/bin/bash
-# Who may not join: no token, a used, expired, revoked, forged, damaged or another cluster's one, a captured join, a taken name.
-# lab: --cluster none --real-servers 6 --timeout 900 -- attempts to join are rate-limited: it waits between them, and for a token of a minute to expire
+# Joins are rejected without a token; with a used, expired, revoked, forged, damaged or foreign
+# token; when replayed; and with a name that is taken.
+# lab: --cluster none --real-servers 6 --timeout 900 -- it waits out the rate limit between attempts, and a minute for a token to expire
 . "$(dirname "$0")/lib.sh"
 
 form-cluster --hosts d1,d2,r1,r2,r3 || give_up "no cluster"
-# r6 has a cluster of its own: its tokens are in order, but prove another CA.
+# r6 forms its own cluster, whose tokens are valid but belong to another CA.
 has_roles r6 director && start-agent r6
 wait_until 5 answers r6
 foreign=$(on r6 lvs-agent init --json | jq -r .token.token)
 start-agent r4 && start-agent r5
 wait_until 5 answers r4 && wait_until 5 answers r5
-# Outside of a cluster: no real server makes one, and every command says the same.
+# Outside a cluster: a real server cannot run `init`, and all other commands give the same error.
 refused "init on a real server" 'r4 is no director: agent.toml says `roles = \["real-server"\]`.*add "director" to `roles`' on r4 lvs-agent init
-expect_eq "what is left of that on r4" "$(on r4 sh -c 'ls /var/lib/lvs-agent | grep -c "^ca-"')" 0
+expect_eq "CA files left on r4" "$(on r4 sh -c 'ls /var/lib/lvs-agent | grep -c "^ca-"')" 0
 for command in "node list" "node list --json" "node remove r1 --yes" "token list" export leave "keys rotate"; do
   # shellcheck disable=SC2086
   on r4 lvs-agent $command >"$SCRATCH/said" 2>&1
   expect_eq "the exit code of $command outside of a cluster" $? 5
-  expect "$command outside of a cluster says what to do" grep -qF 'not in a cluster: run `lvs-agent init`, or `lvs-agent join' "$SCRATCH/said"
+  expect "$command outside of a cluster reports what to do" grep -qF 'not in a cluster: run `lvs-agent init`, or `lvs-agent join' "$SCRATCH/said"
 done
 refused "leave on the only node of a cluster" "r6 is the only node of cluster .* ends with it.*--yes" on r6 lvs-agent leave </dev/null
 expect "r6's cluster is still there" knows r6 r6
@@ -31,7 +32,8 @@ forged=$(forge-token "$(status d1 .cluster.security.authority)")
 before=$(members d1)
 traffic 300
 
-# attempt NAME WORDS TOKEN: r4 is refused with these words, and the cluster has logged it. Time passes in between: attempts are rate-limited.
+# attempt NAME WORDS TOKEN: r4 is rejected with WORDS, and the cluster logs it. Then waits out the
+# rate limit.
 attempt() {
   mark
   refused "$1" "$2" on r4 lvs-agent join 10.0.0.11 --token "$3"
@@ -40,7 +42,7 @@ attempt() {
   sleep 8
 }
 LOG='(refused|not let in).*from=10\.0\.0\.24'
-# Refused by the node's own agent, before anybody is asked.
+# The node's own agent rejects this without contacting the cluster.
 refused "a node without a token" "token create" on r4 lvs-agent join 10.0.0.11
 sleep 8
 attempt "a forged token" "not valid|token create" "$forged"
@@ -49,7 +51,7 @@ case $once in *a) damaged=${once%?}b ;; *) damaged=${once%?}a ;; esac
 refused "a damaged token" "damaged" on r4 lvs-agent join 10.0.0.11 --token "$damaged"
 refused "r4's own address as its seed" "10.0.0.24:7400 is this node itself: .*lvs-agent init" on r4 lvs-agent join 10.0.0.24 --token "$once"
 refused "a seed where no agent is in a cluster" "10.0.0.25:7400: cannot connect: " on r4 lvs-agent join 10.0.0.25 --token "$once"
-expect_eq "how often its address is said" "$(grep -o 10.0.0.25 "$SCRATCH/said" | wc -l)" 1
+expect_eq "mentions of the seed's address" "$(grep -o 10.0.0.25 "$SCRATCH/said" | wc -l)" 1
 refused "another cluster's token" "another cluster|other cluster|ca" on r4 lvs-agent join 10.0.0.11 --token "$foreign"
 sleep 8
 
@@ -65,7 +67,7 @@ expect_ge replayed_connections "$(value connections "$(cat "$SCRATCH/replayed")"
 expect_eq "the members after a captured join was sent again" "$(members d1)" "$joined"
 expect_eq "the members but for r5" "${joined/ r5/}" "$before"
 
-# A minute after it was made.
+# Wait until the token is a minute old.
 now_ms now
 sleep $(((62000 - now + short_made) / 1000 + 1))
 attempt "an expired token" "expired|not valid" "$short"
@@ -81,7 +83,7 @@ stop-agent r4 && renamed r4 r4 && start-agent r4
 wait_until 5 answers r4
 
 good=$(token d1)
-# What the last attempt was told must not count.
+# Discard the output of the previous attempt.
 tries=0 && : >"$SCRATCH/said"
 while [ $tries -lt 40 ] && ! grep -qE "too many (requests|attempts)" "$SCRATCH/said"; do
   tries=$((tries + 1))
@@ -91,9 +93,9 @@ cat "$SCRATCH/said"
 expect_ge attempts_until_rate_limited $tries 2
 expect_le attempts_until_rate_limited $tries 39
 sleep 40
-expect "r6 leaves, and its cluster ends, where that is said" said on r6 lvs-agent leave --yes
+expect "r6 leaves with --yes, which ends its cluster" said on r6 lvs-agent leave --yes
 expect "r4 joins with a good token" on r4 lvs-agent join 10.0.0.11 --token "$good"
-expect "r4 is heard" wait_until 10 hears d1 r4
-expect "nobody panicked" no_panic
+expect "r4 is reachable" wait_until 10 hears d1 r4
+expect "no agent panicked" no_panic
 expect "no token is in a log" not grep -l "lvs1_" "$LVS_LAB_LOG"/*.agent.log
 undisturbed

@@ -1,13 +1,15 @@
 #!/bin/bash
-# kill -9 of guard and worker on the holder: at no sample do two MACs answer ARP, clients do not wait, and the other director has the VIP for good.
+# `kill -9` of the holder's guard and worker: two MACs never answer ARP, the outage is short, and
+# the VIP stays on the other director.
 # lab: --gate --real-too
 . "$(dirname "$0")/lib.sh"
 
-# In real time a sample is not taken on time.
+# In real time the sampler cannot keep up with 2 ms.
 every=2
 [ "$LVS_LAB_TIME" = virtual ] || every=20
 first=$(holder)
-# A kernel that has no fence, as Debian's for User-Mode Linux, takes the address off by whole seconds. Until then both may answer (docs/lease.md).
+# A kernel without the fence, such as Debian's User-Mode Linux, expires the address only in whole
+# seconds. Both directors may answer until then (docs/internals/lease.md).
 no_fence=$(status "$first" .no_fence)
 start probe on c probe http "http://$VIP/" --every 5 --for 5
 start whole watch-holders --every $every --arp-every $every --for 5

@@ -12,7 +12,7 @@ form-cluster --hosts d1,d2 "$SCRATCH/agentless.toml" || give_up "no cluster of t
 only() { sends_to "$1" r1 && sends_to "$1" r3 && ! sends_to "$1" r2; }
 has_verdict() { [ "$(status "$1" ".services[0].servers[] | select(.name == \"$2\") | .verdict")" = "$3" ]; }
 
-# d1 is the only voter, so it goes on leading without d2, and d2 has no leader without d1.
+# d1 is the only voter: it stays leader without d2, while d2 has no leader without d1.
 for dead in d2 d1; do
   echo "== $dead dies"
   survivor=$(other $dead)
@@ -29,7 +29,7 @@ for dead in d2 d1; do
   start-web r2
   expect "r2 returns without further delay" wait_until 4 sends_to "$survivor" r2
   power-on $dead
-  # The next round begins without flap damping.
+  # Wait for flap damping to expire before the next round.
   [ $dead = d1 ] || sleep 60
 done
-expect "nobody panicked" no_panic
+expect "no agent panicked" no_panic

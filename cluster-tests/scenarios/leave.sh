@@ -1,5 +1,5 @@
 #!/bin/bash
-# leave on a real server takes the VIP from lo and puts the ARP sysctls back as they were before it joined.
+# `leave` on a real server removes the VIP from lo and restores the original ARP sysctls.
 # lab: --gate --cluster none --both-kernels --real-too
 . "$(dirname "$0")/lib.sh"
 
@@ -18,5 +18,5 @@ expect_eq "r3's sysctls" "$(arp)" "$before"
 expect "no director sends to r3" wait_until 5 not sends_to "$(holder)" r3
 join_line probe
 expect_eq failed "$(value failed "$LINE")" 0
-# What failed, and when: seen once, on a server that had nothing to do with the leave.
+# Print any failed requests, for diagnosis.
 grep -v " ok" "$LVS_LAB_LOG/probe.log" | head -n 10

@@ -1,9 +1,9 @@
-# Sourced by every scenario: figures, expectations, waiting. Runs inside the lab.
+# Library for all scenarios: figures, checks and polling. Runs inside the lab.
 # shellcheck shell=bash
 #
-# A scenario prints "figure NAME VALUE" for what it measured and "ok …" or "FAIL …" for what it expected; it ends with
-# status 0 only if every expectation held. In virtual time the clock advances only while everything sleeps, so whatever
-# waits here sleeps.
+# A scenario prints "figure NAME VALUE" for each measurement, and "ok …" or "FAIL …" for each check.
+# It exits 0 only if every check passed. Virtual time advances only while all processes sleep, so
+# every wait must sleep.
 set -u
 
 EXPECTED=0 BROKEN=0
@@ -13,7 +13,7 @@ finish() {
   local status=$?
   trap - EXIT
   if [ $BROKEN -gt 0 ] || [ $EXPECTED = 0 ]; then
-    echo "FAIL $BROKEN of $EXPECTED expectations did not hold" && exit 1
+    echo "FAIL $BROKEN of $EXPECTED checks failed" && exit 1
   fi
   exit $status
 }
@@ -21,28 +21,29 @@ trap finish EXIT
 
 figure() { printf 'figure %s %s\n' "$1" "$2"; }
 
-verdict() { # HELD TEXT
+verdict() { # yes|no TEXT
   EXPECTED=$((EXPECTED + 1))
   if [ "$1" = yes ]; then printf 'ok   %s\n' "$2"; else BROKEN=$((BROKEN + 1)) && printf 'FAIL %s\n' "$2"; fi
 }
 
-# expect_le NAME VALUE BOUND and expect_ge: whole numbers; anything else fails.
+# expect_le NAME VALUE BOUND and expect_ge: compare integers. Anything else fails.
 expect_le() { figure "$1" "$2" && if [ "$2" -le "$3" ] 2>/dev/null; then verdict yes "$1 is $2, at most $3"; else verdict no "$1 is '$2', not at most $3"; fi; }
 expect_ge() { figure "$1" "$2" && if [ "$2" -ge "$3" ] 2>/dev/null; then verdict yes "$1 is $2, at least $3"; else verdict no "$1 is '$2', not at least $3"; fi; }
-# expect_eq NAME VALUE WANTED: texts.
+# expect_eq NAME VALUE WANTED: compares strings.
 expect_eq() { if [ "$2" = "$3" ]; then verdict yes "$1 is '$2'"; else verdict no "$1 is '$2', not '$3'"; fi; }
-# expect NAME CMD…: the command succeeds.
+# expect NAME CMD…: passes if CMD succeeds.
 expect() { if "${@:2}"; then verdict yes "$1"; else verdict no "$1"; fi; }
-# give_up TEXT: there is no point in going on.
+# give_up TEXT: fails and ends the scenario.
 give_up() { verdict no "$*" && exit 1; }
 
 not() { ! "$@"; }
 
-# now_ms VAR: the lab's clock, in milliseconds, without starting a process.
+# now_ms VAR: stores the lab's time in milliseconds, without forking.
 now_ms() { local _micros=${EPOCHREALTIME/./} && printf -v "$1" %s $((_micros / 1000)); }
 
-# wait_until SECONDS CMD…: polls every 50 ms, after 3 s every 250 ms, after 10 s every 2 s (a poll costs real time), or every $POLL seconds where that is
-# set before it; leaves the time it took in $WAITED (milliseconds); fails when it took too long.
+# wait_until SECONDS CMD…: polls until CMD succeeds, and fails on timeout. Sets $WAITED to the
+# elapsed milliseconds. Polls cost real time, so the interval grows from 50 ms to 250 ms (after 3 s)
+# and 2 s (after 10 s). $POLL sets a fixed interval in seconds.
 wait_until() {
   local start now limit=$(($1 * 1000))
   now_ms start
@@ -55,20 +56,23 @@ wait_until() {
   WAITED=$((now - start))
 }
 
-# value KEY LINE: what stands after KEY= in a line of the prober.
+# value KEY LINE: prints the value of KEY= in a probe's output.
 value() { sed -n "s/.*\b$1=\([^ ]*\).*/\1/p" <<<"$2"; }
-# requests SERVER LINE: how many requests a server answered.
+# requests SERVER LINE: prints the number of requests that SERVER answered.
 requests() { local count && count=$(value servers "$2" | tr ',' '\n' | sed -n "s/^$1://p") && echo "${count:-0}"; }
 
-# start NAME CMD…: runs a command beside the scenario; join_line NAME waits for it and leaves its output in $LINE.
+# start NAME CMD…: runs CMD in the background. join_line NAME waits for it and stores its output in
+# $LINE.
 declare -A PIDS=()
 start() { "${@:2}" >"$SCRATCH/$1" & PIDS[$1]=$!; }
 join_line() { wait "${PIDS[$1]}" && LINE=$(cat "$SCRATCH/$1") && echo "$1: $LINE"; }
 
-# end NAME…: probes and watches tell what they have seen until now; fails when one was over before.
+# end NAME…: stops probes and watchers, which then print their results. Fails if one had already
+# finished.
 end() { local name && for name in "$@"; do kill "${PIDS[$name]}" || return 1; done; }
 
-# The director that holds the VIP, and the other one.
+# holds HOST: only HOST has the VIP. held: exactly one host has it. other DIRECTOR: the other
+# director.
 holds() { [ "$(holder)" = "$1" ]; }
 held() { [ "$(holder | wc -l)" = 1 ]; }
 other() { if [ "$1" = d1 ]; then echo d2; else echo d1; fi; }
@@ -76,27 +80,32 @@ other() { if [ "$1" = d1 ]; then echo d2; else echo d1; fi; }
 # vips_alone: the lab's cluster file without its services.
 vips_alone() { sed '/^\[\[service\]\]/,$d' "$LVS_LAB_CLUSTER"; }
 
-# sends_to DIRECTOR SERVER: the director's kernel has the server (r1…) with a weight above 0.
+# address HOST: prints its IPv4 address.
 address() { case $1 in c) echo 10.0.0.10 ;; d*) echo 10.0.0.$((10 + ${1#d})) ;; r*) echo 10.0.0.$((20 + ${1#r})) ;; esac; }
-# speaks_v6 HOST: by link-local addresses. has_v6 HOST: on the network 2001:db8::/64, with the last number of its other address.
-# The kernel does not look for duplicates of these addresses. On a real machine it has done so before programs start; until then the machine cannot use them.
+# speaks_v6 HOST: enables link-local IPv6. has_v6 HOST: also adds an address in 2001:db8::/64 that
+# ends like its IPv4 address. Duplicate address detection is off: it would delay the addresses, and
+# on a real machine it finishes before services start.
 speaks_v6() { on "$1" sysctl -qw net.ipv6.conf.eth0.accept_dad=0 net.ipv6.conf.eth0.disable_ipv6=0; }
 has_v6() { speaks_v6 "$1" && on "$1" ip addr add "2001:db8::$(address "$1" | sed 's/.*[.]//')/64" dev eth0 nodad; }
+# sends_to DIRECTOR SERVER: true if the director's kernel has the server (r1…) with a weight above
+# 0.
 sends_to() { on "$1" ipvsadm -Ln | awk -v server="$(address "$2"):80" '$1 == "->" && $2 == server && $4 > 0 { found = 1 } END { exit !found }'; }
 sends_to_all() { sends_to "$1" r1 && sends_to "$1" r2 && sends_to "$1" r3; }
 both() { "$1" d1 "${@:2}" && "$1" d2 "${@:2}"; }
 
-# status HOST JQ: asks the agent of a host.
+# status HOST JQ: queries the host's `status --json`.
 status() { on "$1" lvs-agent status --json 2>/dev/null | jq -r "$2"; }
-# problems HOST: all that its status tells of. problem HOST WORDS: one is in WORDS (an extended regular expression).
+# problems HOST: prints the problems in its status. problem HOST WORDS: true if one matches WORDS
+# (an extended regular expression).
 problems() { status "$1" '.problems | join("; ")'; }
 problem() { status "$1" '.problems[]' | grep -qE -- "$2"; }
 vip_on_lo() { on "$1" ip -o addr show dev lo | grep -q " $VIP/32 "; }
-# The cluster serves: one holder, every server in both kernels.
+# True if there is one holder and every server is in both kernels.
 serves() { held && both sends_to_all; }
 serves_client() { on c curl -sf -m 1 -o /dev/null "http://$VIP/"; }
 
-# blind HOST SERVER…: from the host to these nothing passes to the port that is served: neither what it forwards nor its checks. The agents still hear each other.
+# blind HOST SERVER…: drops HOST's packets to port 80 of these servers, both forwarded traffic and
+# checks. Traffic between agents is unaffected.
 blind() {
   local host=$1 server && shift
   on "$host" tc qdisc replace dev eth0 clsact
@@ -105,32 +114,36 @@ blind() {
   done
 }
 sees_again() { on "$1" tc qdisc del dev eth0 clsact; }
-# less_fit HOST: the directors of which it says that they are less fit for the first VIP group, each with its fitness and why. fitness_is HOST TEXT.
+# less_fit HOST: prints the degraded directors of the first VIP group, with fitness and reason.
+# fitness_is HOST TEXT compares that with TEXT.
 less_fit() { status "$1" '[.vips[0].less_fit[] | "\(.node) \(.fitness) \(.why)"] | join("; ")'; }
 fitness_is() { [ "$(less_fit "$1")" = "$2" ]; }
 
-# said CMD…: the command's status; what it said is shown and kept in $SCRATCH/said.
+# said CMD…: runs CMD, shows its output and saves it in $SCRATCH/said. Returns its exit status.
 said() {
   local status=0
   "$@" >"$SCRATCH/said" 2>&1 || status=$?
   sed 's/^/    | /' "$SCRATCH/said"
   return $status
 }
-# refused NAME WORDS CMD…: the command fails and says WORDS (an extended regular expression).
+# refused NAME WORDS CMD…: expects CMD to fail with output that matches WORDS (an extended regular
+# expression).
 refused() {
-  if said "${@:3}"; then verdict no "$1 is refused"; elif grep -qiE -- "$2" "$SCRATCH/said"; then verdict yes "$1 is refused, and why is said"; else verdict no "$1 is refused saying '$2'"; fi
+  if said "${@:3}"; then verdict no "$1 is refused"; elif grep -qiE -- "$2" "$SCRATCH/said"; then verdict yes "$1 is refused with the expected message"; else verdict no "$1 is refused saying '$2'"; fi
 }
 
-# A join token, made on HOST: token HOST [OPTION…].
+# token HOST [OPTION…]: creates a join token on HOST.
 token() { on "$1" lvs-agent token create --json "${@:2}" | jq -r .token; }
-# setting HOST LINE…: adds lines to agent.toml. renamed HOST NAME and has_roles HOST ROLE: for hosts whose agent has not run yet.
+# setting HOST LINE…: appends to agent.toml. renamed HOST NAME and has_roles HOST ROLE edit it, and
+# are for hosts whose agent has not run yet.
 setting() { local host=$1 && shift && printf '%s\n' "$@" | on "$host" sh -c 'cat >>/etc/lvs-agent/agent.toml'; }
 renamed() { on "$1" sed -i "s/^node = .*/node = \"$2\"/" /etc/lvs-agent/agent.toml; }
 has_roles() { on "$1" sed -i "s/^roles = .*/roles = [\"$2\"]/" /etc/lvs-agent/agent.toml; }
-# An agent that has just been started answers.
+# True once the host's agent responds.
 answers() { on "$1" lvs-agent status >/dev/null 2>&1; }
 
-# mark: from here on; logged WORDS HOST…: the agent of one of the hosts has logged WORDS (an extended regular expression) since.
+# mark: records the current end of each agent log. logged WORDS HOST…: true if one of the hosts has
+# since logged a line that matches WORDS (an extended regular expression).
 declare -A MARK=()
 mark() { local log && for log in "$LVS_LAB_LOG"/*.agent.log; do MARK[$log]=$(wc -l <"$log"); done; }
 logged() {
@@ -142,14 +155,16 @@ logged() {
   return 1
 }
 
-# What members and voters say: knows HOST NAME, hears HOST NAME, members HOST, unheard HOST.
+# Membership as HOST sees it: knows HOST NAME (is a member), hears HOST NAME (is reachable), members
+# HOST, unheard HOST.
 knows() { [ "$(status "$1" "any(.nodes[]; .name == \"$2\")")" = true ]; }
 hears() { [ "$(status "$1" "any(.nodes[]; .name == \"$2\" and .reachable)")" = true ]; }
 members() { status "$1" '[.nodes[].name] | join(" ")'; }
 unheard() { status "$1" '[.nodes[] | select(.reachable | not) | .name] | join(" ")'; }
-# pids HOST…: of guards and workers.
+# pids HOST…: prints the PIDs of guards and workers.
 pids() { local host && for host in "$@"; do agent-pids "$host" | sed "s/^/$host /"; done; }
-# What must not change while nothing happens: holder, rules, members, voters, term, both kernels' tables, processes.
+# Prints the state that must stay the same in an idle cluster: holder, revision, members, voters,
+# term, IPVS tables and PIDs.
 snapshot() {
   holder
   status d1 '(.cluster | [.revision, .term, (.voters | join(" "))] | @tsv), (.nodes[] | [.name, .voter, .reachable, (.roles | join(" "))] | @tsv)'
@@ -157,16 +172,17 @@ snapshot() {
   pids d1 d2 r1 r2 r3
 }
 no_panic() { ! grep -l "panicked at" "$LVS_LAB_LOG"/*.agent.log; }
-# in_short SHORT LONG: LONG where the caller of scripts/lab asked for --long.
+# in_short SHORT LONG: prints LONG if scripts/lab was run with --long, otherwise SHORT.
 in_short() { if [ -n "${LVS_LONG:-}" ]; then echo "$2"; else echo "$1"; fi; }
-# traffic SECONDS: requests every 20 ms and a watch on the holder, for so long at most; undisturbed: ends them now; they were not over before
-# (else they saw only a part), none failed, and the VIP has not moved.
+# traffic SECONDS: sends a request every 20 ms and watches the holder, for at most SECONDS.
+# undisturbed: stops both. Expects that they were still running, that no request failed and that the
+# VIP did not move.
 traffic() {
   start probe on c probe http "http://$VIP/" --every 20 --for "$1" --log "$LVS_LAB_LOG/probe.log"
   start watch watch-holders --every 20 --arp-every 500 --for "$1"
 }
 undisturbed() {
-  expect "requests and watch went on until here" end probe watch
+  expect "the probe and the watcher were still running" end probe watch
   join_line probe
   expect_eq failed "$(value failed "$LINE")" 0
   grep -v " ok" "$LVS_LAB_LOG/probe.log" | head -n 5
@@ -174,7 +190,8 @@ undisturbed() {
   expect_eq changes_of_holder "$(value changes "$LINE")" 0
   expect_eq holders_max "$(value holders_max "$LINE")" 1
 }
-# five_voters: beside two directors only three nodes vote. With r1 as a witness too, d1, d2 and r1 to r3 do.
+# five_voters: a cluster with two directors has three voters. Making r1 a witness too raises that to
+# five: d1, d2 and r1 to r3.
 VOTER_COUNT=3
 five_voters() {
   VOTER_COUNT=5

@@ -1,6 +1,8 @@
 #!/bin/bash
-# A machine on which eight processes spin, in real time: the VIPs of the profiles fast and lan do not move for a minute each, in the long form for ten, unless the machine itself stood still for longer than a holder can.
-# lab: --figures --kernel none --time real --cluster none --timeout 1800 -- it waits for moves that do not come
+# With eight busy-looping processes in real time, the VIP does not move for a minute (ten in the
+# long form) with the fast and lan profiles. The check is skipped if the whole machine paused for
+# longer than a holder tolerates.
+# lab: --figures --kernel none --time real --cluster none --timeout 1800 -- it watches for failovers that must not happen
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/phases.sh"
 . "$(dirname "$0")/lib/groups.sh"
@@ -10,11 +12,13 @@ spin() { local n && for ((n = 0; n < 8; n++)); do sh -c 'while :; do :; done' & 
 rest() { kill "${SPINNERS[@]}" && SPINNERS=(); }
 trap '[ ${#SPINNERS[@]} = 0 ] || rest; finish' EXIT
 
-# For how long a holder may stand still: its lease, less the 2% of drift, the time between two renewals and the reserve for the removal.
+# The longest pause that a holder tolerates: the lease, minus 2% for drift, the renewal interval,
+# and the margin for removing the VIP.
 may_stand_still() { case $1 in fast) echo 63 ;; lan) echo 204 ;; esac; }
-# What a hypervisor kept from this machine's processors so far, in milliseconds of all of them together.
+# Steal time so far in milliseconds, summed over all CPUs.
 stolen_ms() { awk '$1 == "cpu" { print $9 * 10 }' /proc/stat; }
-# is_real_time HOST…: their guards are real-time processes, which those that spin cannot keep from a processor.
+# is_real_time HOST…: true if their guards use real-time scheduling, so that the busy loops cannot
+# starve them.
 is_real_time() { local host pid && for host in "$@"; do pid=$(agent-pids "$host" | sed -n 's/^guard //p') && [ "$(awk '{ print $41 }' "/proc/$pid/stat")" = 1 ] || return 1; done; }
 
 seconds=$(in_short 60 600)
@@ -48,7 +52,7 @@ for profile in fast lan; do
     expect_eq "$profile.unheld_ms" "$unheld" 0
     expect_eq "$profile.holders_max" "$(value holders_max "$holders")" 1
   fi
-  # Whatever stood still: never two.
+  # Even after a pause, two directors must never answer.
   expect_eq "$profile.arp_twice" "$(value arp_twice "$holders")" 0
 done
-expect "nobody panicked" no_panic
+expect "no agent panicked" no_panic

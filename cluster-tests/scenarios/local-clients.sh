@@ -14,7 +14,7 @@ rules() {
 reaches() { # WHEN
   local host vip
   for host in d1 d2; do for vip in "$VIP" "[$V6]"; do
-    expect_eq "$1: failed requests of $host to $vip" "$(value failed "$(on $host probe http "http://$vip/" --every 20 --for 0.2 --timeout 300)")" 0
+    expect_eq "$1: failed requests of $host to $VIP" "$(value failed "$(on $host probe http "http://$vip/" --every 20 --for 0.2 --timeout 300)")" 0
   done; done
 }
 # from_port HOST PORT [OPTION…]: one request from a fixed port.

@@ -57,4 +57,4 @@ stop-agent "$from"
 reused stopped 42000
 start-agent "$from"
 expect "backup_only is off again" wait_until 10 eval '[ "$(on $from sysctl -n net.ipv4.vs.backup_only)" = 0 ]'
-expect "nobody panicked" no_panic
+expect "no agent panicked" no_panic

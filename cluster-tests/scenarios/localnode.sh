@@ -1,16 +1,17 @@
 #!/bin/bash
-# Two nodes that are director and real server at once: both answer clients, by direct routing, address translation and tunnel, for IPv4 and IPv6, and go on to when the VIPs move to the other one and back.
-# lab: --cluster none -- three ways of forwarding, and the VIPs move there and back in each
+# Two nodes are both director and real server. Both serve clients by direct routing, NAT and tunnel,
+# over IPv4 and IPv6, also while the VIPs move back and forth.
+# lab: --cluster none -- three forwarding methods, with two switchovers each
 . "$(dirname "$0")/lib.sh"
 
 V6=2001:db8::100
-# Who observes servers needs a way to them.
+# The checkers need IPv6 to reach the servers.
 for host in c d1 d2 r1 r2 r3; do has_v6 $host; done
 for host in d1 d2; do has_roles $host 'director", "real-server'; done
 form-cluster "$(dirname "$0")/../cluster.toml" || give_up "no cluster"
 for host in d1 d2; do start web-$host on $host web $host 80; done
 
-# service METHOD PORT NAME ADDRESS: without its servers.
+# service METHOD PORT NAME ADDRESS: prints a service without its servers.
 service() {
   printf '[[service]]\nname = "%s"\nvip = "web"\naddresses = ["%s"]\nport = %d\nscheduler = "rr"\nforward = "%s"\n' "$3" "$4" "$2" "$1"
   printf '[service.check]\ntype = "http"\npath = "/"\ninterval = "500ms"\n'
@@ -25,7 +26,7 @@ file() {
   service "$@" http-v6 $V6
   for host in d1 d2; do printf '[[service.server]]\nname = "%s"\naddress = "2001:db8::1%d"\nnode = "%s"\n%s\n' $host ${host#d} $host "$own_port"; done
 }
-# forwards METHOD: the holder's kernel sends to both nodes, itself among them, for both VIPs.
+# forwards METHOD: true if the holder forwards both VIPs to both nodes, including itself.
 forwards() {
   [ "$(on "$(holder)" ipvsadm -Ln | awk -v method="$1" '$1 == "->" && $2 ~ /^(10[.]0[.]0[.]|.2001:db8::)1[12]]?:/ && $3 == method && $4 > 0' | wc -l)" = 4 ] &&
     [ "$(status "$(holder)" '[.services[].servers[] | select(.state == "in")] | length')" = 4 ]
@@ -36,11 +37,11 @@ probes() {
   start IPv4 on c probe http "http://$VIP:$1/" --every 10 --for "$2"
   start IPv6 on c probe http "http://[$V6]:$1/" --every 10 --for "$2"
 }
-# answered NAME METHOD PORT: 200 requests to each VIP, half of them by each node, none lost.
+# answered NAME METHOD PORT: sends 200 requests to each VIP. None fails, and each node answers half.
 answered() {
   local family node
   expect "$1: $(holder) forwards to itself and the other" wait_until 20 forwards "$2"
-  # With the VIP on lo of both, the one that does not hold it must not forward: packets would go to and fro.
+  # Both have the VIP on lo, so the standby must not forward, or packets would loop.
   if [ "$2" != Masq ]; then expect "$1: the other forwards nothing" wait_until 5 has_none "$(other "$(holder)")"; fi
   probes "$3" 2
   for family in IPv4 IPv6; do
@@ -49,7 +50,7 @@ answered() {
     for node in d1 d2; do expect_ge "$1, $family: requests of $node" "$(requests $node "$LINE")" 90; done
   done
 }
-# moves NAME METHOD PORT: to the other node, under traffic.
+# moves NAME METHOD PORT: switches over to the other node under traffic.
 moves() {
   local to family
   to=$(other "$(holder)")
@@ -75,7 +76,7 @@ by dr Route 80
 by nat Masq 8080
 by tun Tunnel 80
 
-# One of them fails altogether: the other holds the VIP, and answers alone.
+# One node loses power. The other holds the VIP and serves alone.
 lost=$(holder) alone=$(other "$(holder)")
 power-off "$lost"
 alone_answers() { [ "$(for at in "$VIP" "[$V6]" "$VIP" "[$V6]"; do on c curl -s -m 0.3 "http://$at/"; done | sort | uniq -c | awk '{ print $1, $2 }')" = "4 $alone" ]; }

@@ -1,21 +1,23 @@
 #!/bin/bash
-# Many VIP groups, in the long form 200, of four addresses each on three directors, one of which loses its power: when the first and the last of its addresses are announced, beside one group's.
+# One of three directors loses power with 20 VIP groups of four addresses (200 in the long form).
+# Measures when its first and last address are announced again, compared with one group.
 # lab: --figures --cluster none --timeout 600 -- three directors renew the leases of 20 groups, thousands of datagrams a second
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/phases.sh"
 . "$(dirname "$0")/lib/groups.sh"
 
-# The director that has most addresses, or the one that has the only group.
+# Prints the director with the most addresses.
 busiest() { local host && for host in "${DIRECTORS[@]}"; do echo "$(held_by "$host" | wc -l) $host"; done | sort -n | tail -n 1 | sed 's/.* //'; }
-# moved GROUPS N: that director loses its power; when each of its addresses was first announced by another one, in ms from then.
+# moved GROUPS N: powers off that director, and records the milliseconds until another announces
+# each of its addresses.
 moved() {
   local victim others=() host begun
   POLL=0.25 wait_until 30 five_vote || give_up "not all five vote"
   victim=$(busiest)
   for host in "${DIRECTORS[@]}"; do [ "$host" = "$victim" ] || others+=("$host"); done
   held_by "$victim" >"$SCRATCH/lost"
-  # d2 answers for the cluster above; a power cut takes what was not read yet.
-  # Members that ask who has an address do so without one of their own.
+  # Capture on the bridge, since a power loss discards a host's unread packets. The filter skips
+  # members' ARP probes, whose sender address is 0.0.0.0.
   start arp sh -c 'exec tcpdump -i br0 -n -tt -l -B 8192 "arp and arp[14:4] != 0" 2>/dev/null'
   sleep 0.2
   [ "$1" != 1 ] || beat "$victim"
@@ -35,13 +37,13 @@ moved() {
   keep "groups_$1.last" "$(tail -n 1 "$SCRATCH/announced")"
   power-on "$victim"
 }
-# lease_packets NAME: datagrams of leases on the LAN, a second.
+# lease_packets NAME: reports lease datagrams per second on the LAN.
 lease_packets() {
   timeout 2 tcpdump -i br0 -n -w /dev/null -B 8192 udp port 7401 2>"$SCRATCH/tcpdump"
   figure "$1" $(($(sed -n 's/ packets captured//p' "$SCRATCH/tcpdump") / 2))
 }
 
-# So many datagrams take their time: each second of 200 groups is many of a busy machine's.
+# With 200 groups, each virtual second takes many real seconds on a busy machine.
 MANY=$(in_short 20 200)
 directors_form
 lease_packets groups_1_packets_per_s
@@ -56,4 +58,4 @@ read -ra one <<<"$(tr ' ' '\n' <<<"${KEPT[groups_1.last]}" | sort -n | tr '\n' '
 summary groups_1.last - 330
 summary "groups_$MANY.first" - -
 summary "groups_$MANY.last" - $((2 * one[${#one[@]} - 1]))
-expect "nobody panicked" no_panic
+expect "no agent panicked" no_panic

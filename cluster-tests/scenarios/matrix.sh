@@ -1,5 +1,7 @@
 #!/bin/bash
-# Every scheduler, persistence, thresholds and flags by TCP, UDP, SCTP and firewall mark, by every way of forwarding and tunnel, for IPv4 and IPv6: twelve connections that are open at once are spread as promised. One table of it, which also tells what this kernel has not.
+# Twelve concurrent connections are distributed as expected for every scheduler, persistence mode,
+# threshold and flag. Covers TCP, UDP, SCTP and firewall marks, every forwarding method and tunnel
+# type, and IPv4 and IPv6. Prints a table that also shows what this kernel lacks.
 # lab: --rarely --timeout 1200 -- more than a thousand services get twelve connections each
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/spread.sh"
@@ -13,7 +15,7 @@ for host in c d1 d2 r1 r2 r3; do has_v6 $host; done
 on c ip addr add 10.0.0.5/24 dev eth0
 on c ip addr add 2001:db8::5/64 dev eth0 nodad
 
-# What this kernel has not is found out by trying, on the client's machine, where there is no agent. tries NAME CMD…
+# tries NAME CMD…: detects a kernel feature by trying it on the client, which runs no agent.
 declare -A LACKS=()
 tries() { "${@:2}" 2>"$SCRATCH/refused" || { LACKS[$1]=yes && echo "not in this kernel: $1 ($(head -n 1 "$SCRATCH/refused"))"; }; }
 service_with() { on c ipvsadm -A -u 10.0.0.10:9 "$@" && on c ipvsadm -D -u 10.0.0.10:9; }
@@ -40,10 +42,12 @@ for family in 4 6; do
   LACKS[gue-$family]=${LACKS[gue-$family]:-}${LACKS[ipip-$family]:-}
 done
 
-# is_there WAY FAMILY PROTOCOL KIND; makes_sense PROTOCOL KIND: calls are told apart by what datagrams say.
+# is_there WAY FAMILY PROTOCOL KIND: the kernel supports it. makes_sense PROTOCOL KIND: SIP
+# persistence applies only to UDP.
 is_there() { [ -z "${LACKS[${1%-*}-$2]:-}${LACKS[$3]:-}${LACKS[$4]:-}" ]; }
 makes_sense() { [ "$2" != call ] || [ "$1" = udp ]; }
-# each COMMAND…: runs it with way, family, protocol, kind and port of each service by $way. No other way has these ports: IPVS remembers connections for minutes.
+# each COMMAND…: runs COMMAND with the method, family, protocol, kind and port of each service of
+# $way. Each method has its own ports, because IPVS keeps connections for minutes.
 each() {
   local family protocol kind port=$FIRST_PORT
   for family in 4 6; do
@@ -79,7 +83,7 @@ written() { # WAY FAMILY PROTOCOL KIND PORT
   esac
   for n in 1 2 3; do
     case $4 in
-    # So many connections overload none of them.
+    # High weights, so that twelve connections overload no server.
     lblc | lblcr) weight=$((100 * n)) ;;
     *-port) weight=1 ;;
     *) weight=$((2 * n)) ;;
@@ -92,7 +96,7 @@ written() { # WAY FAMILY PROTOCOL KIND PORT
 place() { # SERVER WAY FAMILY PROTOCOL KIND PORT
   if [ "$2" = nat ]; then echo "$4,${NETWORKS[$3]}2${1#r},$6"; else echo "$4,${VIPS[$3]},$6"; fi
 }
-# Packets to a port get the mark that is its number.
+# Marks packets with their destination port number.
 marks() { # WAY FAMILY PROTOCOL KIND PORT
   local protocol=ip
   [ "$3" = mark ] || return 0
@@ -109,16 +113,16 @@ question() { # WAY FAMILY PROTOCOL KIND PORT
 is_right() {
   local a b c
   case $1 in
-  # Two clients, or two calls of one, with six connections each.
+  # Two clients, or two SIP calls of one client, with six connections each.
   client | call) [[ $3 =~ ^(6/6/0|6/0/6|0/6/6)$ ]] ;;
   net) promised sh "$3" ;;
   limit) [ "$3" = 2/2/8 ] ;;
-  # By the client's port, and to another one when a server has enough.
+  # Hashed by client port, with fallback when a server is at its threshold.
   *-port) IFS=/ read -r a b c <<<"$3" && [ $((a + b + c)) = 12 ] && [ "$a" -le 2 ] && [ "$b" -le 2 ] && [ "$c" -lt 12 ] ;;
   *) promised_open "$1" "$2" "$3" ;;
   esac
 }
-# The services by $way, from the cluster file to what came back.
+# Applies the services of $way, connects to each and collects the results.
 declare -A GOT=()
 ready() {
   [ "$(status d1 "(.cluster.revision as \$new | all(.nodes[]; .revision == \$new)) and
@@ -183,5 +187,5 @@ done
 cat "$SCRATCH/table"
 figure not_in_this_kernel $ABSENT
 expect_ge services "${#GOT[@]}" 600
-expect_eq "services that spread connections otherwise than promised" "$WRONG" ""
+expect_eq "services with an unexpected distribution" "$WRONG" ""
 no_panic

@@ -48,7 +48,7 @@ expect "the VIP is off lo of r3" wait_until 5 not vip_on_lo r3
 expect_eq "the sysctls of r3" "$(sysctls r3)" "${original[r3]}"
 expect_eq "logs and sysctl records left on r3" "$(on r3 ls $data | grep -E 'raft|former')" ""
 expect "r3 joins again with a token of the old version" on r3 lvs-agent join 10.0.0.11 --token "$spare_token"
-expect "all members are heard" wait_until 30 all_heard
+expect "all members are reachable" wait_until 30 all_heard
 expect "d2 leaves" on d2 lvs-agent leave
 expect_eq "the sysctls of d2" "$(sysctls d2)" "${original[d2]}"
 expect "no agent has panicked" no_panic

@@ -1,5 +1,6 @@
 #!/bin/bash
-# A clone does not displace its original, also one that starts while the original is off; all nodes are renumbered at once, and two swap their addresses.
+# A clone does not displace its original, even if it starts while the original is off. All nodes can
+# change address at once, and two can swap addresses.
 # lab: --cluster none --timeout 600 -- clones and renumbered nodes retry every few seconds
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/lifecycle.sh"
@@ -12,7 +13,7 @@ clone_on() { on d2 sed "s/^address = .*/address = \"$(address "$1")\"/" /etc/lvs
 clone_on r2 && clone_on r3
 
 start-agent r2
-expect "a clone says what it is" wait_until 10 problem r2 "clone of d2, which was found running at $(address d2)"
+expect "a clone reports what it is" wait_until 10 problem r2 "clone of d2, which was found running at $(address d2)"
 power-off d2 && power-off r2 && power-on r2 && sleep 8
 expect "it stays out while the original is off" problem r2 "clone of d2"
 start-agent r3

@@ -41,7 +41,7 @@ expect_eq "routes that are learned with NAT" "$(learned)" "early late"
 
 on d1 sysctl -qw net.ipv6.conf.all.forwarding=0
 forwards() { [ "$(on d1 sysctl -n net.ipv6.conf.all.forwarding)" = 1 ]; }
-expect "forwarding is put back after somebody turned it off" wait_until 3 forwards
+expect "forwarding is restored after a manual change" wait_until 3 forwards
 expect_eq "routes after that" "$(learned)" "early late"
 
 applied "no NAT" < <(group "$VIP" $V6)

@@ -1,6 +1,8 @@
 #!/bin/bash
-# One observer that loses a fifth of its packets, is stopped for seconds, gets little processor time or has a clock that is slow and late isolates no server, and the VIP's holder hardly one. One that runs late all the time, or alone fails on all that it asks, loses its vote, says so, and has it back afterwards.
-# lab: --timeout 600 -- one fault after the other, each watched for some seconds
+# One faulty checker (20% packet loss, stopped for seconds, starved of CPU, or with a slow clock)
+# ejects no server, and a lossy holder rarely does. A checker that is always late, or alone fails
+# all its probes, abstains, reports why, and votes again after recovery.
+# lab: --timeout 600 -- it observes several faults in turn, each for some seconds
 . "$(dirname "$0")/lib.sh"
 
 expect "the cluster serves" wait_until 20 serves
@@ -8,7 +10,7 @@ first=$(holder)
 second=$(other "$first")
 start probe on c probe http "http://$VIP/" --every 20 --for 240
 
-# steady SECONDS WHAT…: for so long every server is in the holder's kernel.
+# steady SECONDS WHAT…: expects every server to stay in the holder's kernel for SECONDS.
 steady() {
   local now end out=0
   now_ms now
@@ -18,7 +20,7 @@ steady() {
     sleep 0.2
     now_ms now
   done
-  expect_eq "${*:2}: looks at which a server was out" "$out" 0
+  expect_eq "${*:2}: samples with a server out of rotation" "$out" 0
 }
 signal() { local pids && pids=$(agent-pids "$2" | cut -d ' ' -f 2) && xargs kill "-$1" <<<"$pids"; }
 
@@ -33,62 +35,63 @@ for _ in $(seq 20); do signal STOP "$second" && sleep 0.3 && signal CONT "$secon
 starved=$!
 steady 8 "$second gets a quarter of its time"
 wait $starved
-# The worker observes. Two seconds are two intervals of the check.
+# Checks run in the worker. It falls 2 s behind, which is two check intervals.
 start skew skew-clock "$second" -200 --for 10 --worker
 steady 10 "the clock of $second is slow"
 steady 5 "the clock of $second is late"
 token "$second" >/dev/null
 now_ms now
 line=$(logged 'join token made' "$second") || give_up "$second does not log that it has made a token"
-expect_ge "ms by which it is late in its log" $((now - $(date -d "${line%% *}" +%s%3N))) 1900
+expect_ge "clock offset in its log (ms)" $((now - $(date -d "${line%% *}" +%s%3N))) 1900
 end skew
 steady 5 "the clock of $second is right again"
 
-# vote WORDS: what the second one says of r1, as the first one hears it.
+# votes WORDS: true if the standby's vote on r1, as seen by the holder, matches WORDS.
 votes() {
   local said='.services[0].servers[] | select(.name == "r1") | .votes[] | select(.observer == "'$second'") | .state + " " + .reason'
   status "$first" "$said" | grep -qE -- "$1"
 }
 expect "$second votes" wait_until 10 votes '^up '
-# has_no_vote WHY: so says the last that the second one has logged of it. That it finds servers up counts all the same.
+# has_no_vote WHY: true if the standby last logged that it abstains. Its "up" votes still count.
 has_no_vote() { grep 'finds real servers down is' "$LVS_LAB_LOG/$second.agent.log" | tail -n 1 | grep -qE -- "is no vote.*${1-}"; }
 expect "$second has its vote" wait_until 30 not has_no_vote
 while :; do signal STOP "$second" && sleep 0.43 && signal CONT "$second" && sleep 0.1; done &
 starved=$!
-expect "$second says that it runs late" wait_until 30 has_no_vote 'it runs late by its own clock'
+expect "$second reports that it runs late" wait_until 30 has_no_vote 'it runs late by its own clock'
 kill $starved
 wait $starved
 signal CONT "$second"
 expect "$second has its vote again once it does not" wait_until 30 not has_no_vote
 
-# What it sends to web servers is lost. Agents still hear each other.
+# Drop its packets to the web servers. Traffic between agents is unaffected.
 on "$second" tc qdisc replace dev eth0 clsact
 on "$second" tc filter add dev eth0 egress protocol ip flower ip_proto tcp dst_port 80 action drop
-expect "$second says that it alone fails on all" wait_until 20 votes '^unable it alone fails on nearly all that it asks'
+expect "$second reports that it alone fails on all" wait_until 20 votes '^unable it alone fails on nearly all that it asks'
 observers() { status "$first" '[.services[0].servers[] | select(.name == "r1") | .votes[] | select(.state == "up")] | length'; }
 has_observers() { [ "$(observers)" = 3 ]; }
 expect "another one observes in its place" wait_until 10 has_observers
 said on "$first" lvs-agent status
-expect "status says why" grep -qE "$second cannot ask for [0-9a-z ]+: it alone fails on nearly all" "$SCRATCH/said"
+expect "status reports why" grep -qE "$second cannot ask for [0-9a-z ]+: it alone fails on nearly all" "$SCRATCH/said"
 said on "$first" lvs-agent status --matrix
-expect_eq "servers of which the matrix says that they are up, and that one cannot ask" "$(grep -cE '^http/r[123] +up .* unable\b' "$SCRATCH/said")" 3
+expect_eq "servers that the matrix shows as up with one checker unable" "$(grep -cE '^http/r[123] +up .* unable\b' "$SCRATCH/said")" 3
 steady 3 "$second has no vote"
 on "$second" tc qdisc del dev eth0 clsact
 expect "$second votes again once it reaches them" wait_until 30 votes '^up '
 
-# The kernel of one knows no way to r1: that is no failure of r1.
+# A checker without a route to r1 does not count that as a failure of r1.
 on "$second" ip route add unreachable "$(address r1)"
-expect "$second says that it has no route" wait_until 10 votes '^unable no route from this node'
-expect "another one asks r1 in its place" wait_until 10 has_observers
+expect "$second reports that it has no route" wait_until 10 votes '^unable no route from this node'
+expect "another checker probes r1 in its place" wait_until 10 has_observers
 on "$second" ip route del unreachable "$(address r1)"
 expect "$second votes again once it has one" wait_until 30 votes '^up '
 
-expect "requests went on until here" end probe
+expect "requests ran to the end" end probe
 join_line probe
 expect_eq "failed requests" "$(value failed "$LINE")" 0
 
-# The holder itself loses a fifth of its packets, requests among them. It gives such paths time, and the VIP to the other director when that reaches more servers.
-# left_out SECONDS: how often a server goes out of the kernel of whoever holds the VIP, in so long.
+# The holder itself loses 20% of its packets, including requests. It applies the path grace period,
+# and hands over the VIP if the other director reaches more servers.
+# left_out SECONDS: counts how often a server leaves the current holder's kernel.
 left_out() {
   local now end who is=in times=0
   now_ms now

@@ -2,7 +2,7 @@
 # Drains and weights follow a server that is renamed or briefly removed, enable respects node maintenance, the epoch counts switchovers, and reasons are current.
 . "$(dirname "$0")/lib.sh"
 
-told() { expect "it says '$1'" grep -qF -- "$1" "$SCRATCH/said"; }
+told() { expect "the output contains '$1'" grep -qF -- "$1" "$SCRATCH/said"; }
 server() { status "$1" ".services[0].servers[] | select(.name == \"$2\") | $3"; }
 apply() { sed "$1" "$LVS_LAB_CLUSTER" | said on d1 lvs-agent apply -; }
 expect "the cluster serves" wait_until 20 serves
@@ -26,7 +26,7 @@ sleep 3
 expect "the renamed server gets no connections" not sends_to d1 r3
 expect_eq "the weight of web2" "$(server d1 web2 .maintenance.weight)" 7
 sed '/name = "r2"/,$d' "$LVS_LAB_CLUSTER" | sed '$d' | said on d1 lvs-agent apply -
-expect_eq "servers in the rules" "$(status d1 '.services[0].servers | length')" 1
+expect_eq "configured servers" "$(status d1 '.services[0].servers | length')" 1
 apply ''
 sleep 3
 expect "the server that has returned gets no connections" not sends_to d1 r3
@@ -50,4 +50,4 @@ expect "the reason is that of its agent" wait_until 3 why_has r2 "^its agent on 
 power-off r1
 expect "the reason follows the new fault" wait_until 15 why_has r2 "^3 of 3 checkers: \(timeout\|no route\|.*unreachable\)"
 said on d1 lvs-agent status
-expect "nobody panicked" no_panic
+expect "no agent panicked" no_panic

@@ -1,11 +1,14 @@
 #!/bin/bash
-# A cluster of certificates from a CA that is not ours: who has one joins without a token, as what it says; other names, roles and CAs stay out; new files are taken up; who is removed stays out until it is allowed back.
-# lab: --cluster none -- agents start anew for each certificate that is tried
+# A cluster with certificates from an external CA. A node joins without a token, with the name and
+# roles in its certificate; other names, roles and CAs are rejected. Renewed files are reloaded, and
+# a removed node stays barred until `node allow`.
+# lab: --cluster none -- agents restart for each certificate
 . "$(dirname "$0")/lib.sh"
 
 PKI=$SCRATCH/pki SERVER=10.0.0.11:7443
 mkdir -m 700 "$PKI"
-# As docs/security.md tells it. ca NAME; certificate CA NAME USAGE DAYS WORD… makes NAME.pem and, unless it is there, NAME.key.
+# These follow docs/security.md. `ca NAME` creates a CA. `certificate CA NAME USAGE DAYS WORD…`
+# creates NAME.pem, and NAME.key if it is missing.
 ca() {
   openssl ecparam -name prime256v1 -genkey -noout -out "$PKI/$1.key"
   openssl req -x509 -new -key "$PKI/$1.key" -sha256 -days 3650 -subj "/O=Example/CN=Example $1" -out "$PKI/$1.pem"
@@ -21,7 +24,7 @@ certificate() {
   mv "$PKI/new.pem" "$PKI/$name.pem"
 }
 node() { certificate "$1" "$2" serverAuth,clientAuth 90 "${@:3}"; }
-# tls HOST CERTIFICATE CA: what the host's agent.toml says.
+# tls HOST CERTIFICATE CA: sets [tls] in the host's agent.toml.
 tls() { on "$1" sed -i '/^\[tls\]/,$d' /etc/lvs-agent/agent.toml && setting "$1" '[tls]' "certificate = \"$PKI/$2.pem\"" "key = \"$PKI/$2.key\"" "ca = \"$PKI/$3.pem\""; }
 starts() { start-agent "$1" && wait_until 10 answers "$1"; }
 again() { stop-agent "$1" && starts "$1"; }
@@ -39,7 +42,7 @@ for host in d1 d2 r1 r2 r3; do starts $host || give_up "the agent of $host does 
 expect "d1 founds the cluster" said on d1 lvs-agent init
 expect "no token is offered" not grep -q lvs1_ "$SCRATCH/said"
 for host in d2 r1 r2; do expect "$host joins without a token" said joins $host; done
-on d1 lvs-agent apply "$LVS_LAB_CLUSTER" >"$SCRATCH/applied" || give_up "the rules are not taken"
+on d1 lvs-agent apply "$LVS_LAB_CLUSTER" >"$SCRATCH/applied" || give_up "the configuration is not applied"
 sends_to_two() { sends_to "$1" r1 && sends_to "$1" r2; }
 expect "the cluster serves" wait_until 20 both sends_to_two
 expect "the VIP has a holder" wait_until 10 held
@@ -58,7 +61,7 @@ refused "a node whose certificate is no server's" "certificate" joins r3
 on r3 sed -i '/^\[tls\]/,$d' /etc/lvs-agent/agent.toml
 again r3
 refused "a node without a certificate" "tls|certificate" joins r3
-expect "the cluster has logged who was turned away" logged '(refused|turned away).*(r3|10\.0\.0\.23)|(r3|10\.0\.0\.23).*(refused|turned away)' d1
+expect "the cluster has logged the rejected node" logged '(refused|turned away).*(r3|10\.0\.0\.23)|(r3|10\.0\.0\.23).*(refused|turned away)' d1
 expect_eq "the members" "$(members d1)" "d1 d2 r1 r2"
 refused "token create" "your own ca" on d1 lvs-agent token create
 refused "ca rotate" "your own ca" on d1 lvs-agent ca rotate
@@ -69,7 +72,8 @@ tls r3 r3 ours && again r3
 expect "r3 joins with its own certificate" said joins r3
 expect "both directors send to r3" wait_until 20 both sends_to r3
 
-# The files are read again while the agent runs: a renewed certificate, then one from a CA that is trusted from now on.
+# The running agent reloads the files: first a renewed certificate, then one from a newly trusted
+# CA.
 pids_before=$(pids d1 d2 r1 r2 r3)
 expires() { status d1 ".nodes[] | select(.name == \"$1\") | .certificate_expires_unix_s"; }
 before=$(expires r1)
@@ -88,7 +92,7 @@ later() { local now && now=$(expires r2) && [ "$now" -gt "$before" ] 2>/dev/null
 expect "r2's certificate of the other CA is taken up at SIGHUP" wait_until 5 later
 sleep 10
 hears_all() { [ "$(unheard d1)$(unheard d2)" = "" ]; }
-expect "everybody is heard with two CAs" wait_until 5 hears_all
+expect "all nodes are reachable with two CAs" wait_until 5 hears_all
 expect_eq "guards and workers" "$(pids d1 d2 r1 r2 r3)" "$pids_before"
 undisturbed
 
@@ -99,7 +103,7 @@ refused "read-only: apply" "read-only|admin" remote eye apply "$LVS_LAB_CLUSTER"
 expect "admin: apply" said remote ops apply "$LVS_LAB_CLUSTER"
 mark
 expect "admin: node remove" said remote ops node remove r3 --yes
-# The director that was asked shows it at once, the other one when it has heard of it.
+# The director that handled the request shows the change at once, the other after replication.
 expect_eq "the members, as d1 has them" "$(members d1)" "d1 d2 r1 r2"
 is_gone() { [ "$(members d2)" = "d1 d2 r1 r2" ]; }
 expect "d2 has the same members" wait_until 5 is_gone
@@ -107,19 +111,19 @@ not_sent() { not sends_to "$1" r3; }
 expect "no director sends to r3, whose certificate is good" wait_until 5 both not_sent
 refused "rename-roles" "certificate" on d1 lvs-agent node rename-roles r2 --roles witness
 
-# Removed is removed, whatever the certificate is worth: until an administrator says otherwise.
+# A removed node is barred despite a valid certificate, until an administrator allows it.
 told() { on r3 lvs-agent status --json 2>/dev/null | jq -e '.problems | any(test("node allow r3"))' >"$SCRATCH/problem"; }
-expect "r3 says in its status that it was removed, and what lets it in again" wait_until 20 told
-expect "r3 leaves, as it is told to" said on r3 lvs-agent leave
+expect "r3's status reports its removal and how to rejoin" wait_until 20 told
+expect "r3 leaves" said on r3 lvs-agent leave
 refused "r3 with the certificate that it had" "removed.*node allow r3" joins r3
 node ours r3 lvs-real-server && again r3
 refused "r3 with a new certificate" "node allow r3" joins r3
 expect_eq "the members" "$(members d2)" "d1 d2 r1 r2"
-expect_eq "who is kept out" "$(status d2 '.cluster.security.barred | join(" ")')" r3
+expect_eq "barred nodes" "$(status d2 '.cluster.security.barred | join(" ")')" r3
 refused "node allow by a read-only identity" "read-only|admin" remote eye node allow r3
 expect "admin: node allow" said remote ops node allow r3
 refused "a second node allow" "not barred" on d1 lvs-agent node allow r3
 expect "r3 joins again" said joins r3
 expect "both directors send to r3 again" wait_until 20 both sends_to r3
 expect "no private key is in a log" not grep -l "PRIVATE KEY" "$LVS_LAB_LOG"/*.agent.log
-expect "nobody panicked" no_panic
+expect "no agent panicked" no_panic

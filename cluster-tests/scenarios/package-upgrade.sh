@@ -13,7 +13,7 @@ build_package new "$project" "$agent"
 declare -A VERSION=()
 for name in old new; do VERSION[$name]=$(dpkg-deb --field "$SCRATCH/$name.deb" Version) || give_up "the $name package was not built"; done
 
-told() { expect "dpkg says '$1'" grep -qF -- "$1" "$SCRATCH/said"; }
+told() { expect "dpkg prints '$1'" grep -qF -- "$1" "$SCRATCH/said"; }
 installed() { debian "$1" dpkg-query -W -f '${Version}' lvs-agent; }
 running() { debian "$1" lvs-agent status --json | jq -r '"\(.version) \(.guard_version)"'; }
 in_service() { held && both sends_to r1; }
@@ -27,7 +27,7 @@ for host in "${nodes[@]}"; do
 done
 token=$(debian d1 lvs-agent init --json | jq -r .token.token)
 for host in d2 r1; do said debian $host lvs-agent join 10.0.0.11 --token "$token" || give_up "$host does not join"; done
-sed '/^name = "r2"/,$d' "$LVS_LAB_CLUSTER" | sed '$d' | said debian d1 lvs-agent apply - || give_up "the rules are refused"
+sed '/^name = "r2"/,$d' "$LVS_LAB_CLUSTER" | sed '$d' | said debian d1 lvs-agent apply - || give_up "the configuration is refused"
 expect "the cluster serves" wait_until 30 in_service
 
 switch_to() { # PACKAGE HOST…
@@ -63,7 +63,7 @@ expect_eq "the guard of d2" "$(property d2 MainPID)" "$guard"
 dpkg-deb --ctrl-tarfile "$SCRATCH/new.deb" | tar -xO ./preinst | sed "s/^max_level=.*/max_level=1/" >"$SCRATCH/preinst"
 refused "a new package that supports only level 1" "at level 3, and this version supports levels up to 1" debian d2 sh -s upgrade <"$SCRATCH/preinst"
 switch_to new d2
-expect "requests were sent until here" end probe
+expect "requests ran to the end" end probe
 join_line probe
 expect_eq "failed requests" "$(value failed "$LINE")" 0
 

@@ -8,9 +8,10 @@
 STOCK=10.0.0.200 TWIN=10.0.0.201 SERVER=$(address r3)
 ROUNDS=9
 BITS=$(cat /sys/module/ip_vs/parameters/conn_tab_bits)
-# The size is a boot parameter. Since Linux 7.1 each host has a table of its own, which conn_lfactor holds at the stock size. Before, all hosts share
-# one: there the stock figure for 400,000 connections comes from a second run with --kernel-arg ip_vs.conn_tab_bits=12. In that run the agent's entries lie
-# behind the stock director's in each bucket, so its figure means nothing.
+# The table size is a boot parameter. Since Linux 7.1 each host has its own table, which
+# conn_lfactor holds at the stock size. On older kernels all hosts share one, and the stock figure
+# for 400,000 connections needs a second run with --kernel-arg ip_vs.conn_tab_bits=12. Ignore the
+# agent's figure in that run: its entries come after the stock director's in each bucket.
 OWN_TABLES=$([ -e /proc/sys/net/ipv4/vs/conn_lfactor ] && [ "$BITS" -gt 12 ] && echo yes)
 
 rules() { # dr|nat

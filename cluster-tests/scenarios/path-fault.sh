@@ -1,5 +1,6 @@
 #!/bin/bash
-# Only one director loses its path to r1: r1 stays in for the cluster, and that director does not send to it once three seconds have passed.
+# One director loses its path to r1. r1 stays up for the cluster, and that director stops using it
+# after three seconds.
 # lab: --gate --real-too
 . "$(dirname "$0")/lib.sh"
 
@@ -8,7 +9,7 @@ partner=$(other "$director")
 start probe on c probe http "http://$VIP/" --every 10 --for 12 --log "$LVS_LAB_LOG/probe.log"
 sleep 1
 cut "$director" r1
-expect "$director sends nothing to r1" wait_until 10 not sends_to "$director" r1
+expect "$director excludes r1" wait_until 10 not sends_to "$director" r1
 expect_ge grace_ms "$WAITED" 3000
 expect_le exclusion_ms "$WAITED" 6000
 for _ in 1 2 3 4 5; do
@@ -21,12 +22,12 @@ join_line after
 expect_eq failed_once_excluded "$(value failed "$LINE")" 0
 told() { on "$partner" lvs-agent events --json --kind server-left-out,server-taken-in 2>/dev/null | jq -r '.node + " " + .kind + " " + .subject'; }
 tells() { told | grep -qx "$1"; }
-expect "the others know that $director leaves it out by itself" wait_until 5 tells "$director server-left-out http/r1"
+expect "the other nodes see that $director excludes r1" wait_until 5 tells "$director server-left-out http/r1"
 heal
 expect "$director sends to r1 again" wait_until 10 sends_to "$director" r1
-expect "that is told, too" wait_until 5 tells "$director server-taken-in http/r1"
+expect "the recovery is an event too" wait_until 5 tells "$director server-taken-in http/r1"
 join_line probe
 figure failed_requests "$(value failed "$LINE")"
-# What failed, and when.
+# Print any failed requests, for diagnosis.
 grep -v " ok" "$LVS_LAB_LOG/after.log" | head -n 10
 grep -v " ok" "$LVS_LAB_LOG/probe.log" | head -n 20

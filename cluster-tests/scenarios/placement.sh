@@ -1,5 +1,7 @@
 #!/bin/bash
-# A VIP group goes back by itself to the director that it prefers, and no client waits longer than 10 ms; groups spread again; a group without an address is told to a script; what is moved by hand stays. In the end one command has a director hand over all groups.
+# A VIP group returns to its preferred director with an outage of at most 10 ms, and groups are
+# rebalanced. A group without addresses is reported to a script, and a manual move sticks. Finally
+# one command hands over all groups of a director.
 # lab: --cluster none
 . "$(dirname "$0")/lib.sh"
 
@@ -22,17 +24,17 @@ printf '%s\n' 'prefer = ["d2", "d1"]' 'preempt = true' 'preempt_delay = "5s"' >"
 form-cluster "$SCRATCH/cluster.toml" || give_up "no cluster"
 wait_until 20 serves || give_up "the cluster does not serve"
 
-# of VIP_GROUP: who holds it; has HOST N: it holds so many groups.
+# of VIP_GROUP: prints its holder. has HOST N: true if HOST holds N groups.
 of() { status r1 ".vips[] | select(.name == \"$1\") | .holder"; }
 has() { [ "$(status r1 "[.vips[] | select(.holder == \"$1\")] | length")" = "$2" ]; }
 are_spread() { has d1 2 && has d2 2; }
-# was_told HOST STATE: the last that its script has heard of the group without an address.
+# was_told HOST STATE: true if HOST's script last got STATE for the group without addresses.
 was_told() { grep -q "^INSTANCE cloud $2 100" <<<"$(tail -n 1 "$BOARD/$1")"; }
 claimed_by() { [ "$(of cloud)" = "$1" ] && was_told "$1" MASTER && was_told "$(other "$1")" BACKUP; }
 
 expect "web is on the director that it prefers" wait_until 20 holds d2
 expect "each director has two groups" wait_until 20 are_spread
-expect "the scripts know who has the group without an address" wait_until 5 claimed_by "$(of cloud)"
+expect "the scripts know the holder of the group without addresses" wait_until 5 claimed_by "$(of cloud)"
 expect_eq problems "$(problems r1)" ''
 
 power-off d2
@@ -42,10 +44,10 @@ power-on d2
 expect "d2 is back" wait_until 20 sends_to_all d2
 start probe on c probe http "http://$VIP/" --every 5 --for 40
 expect "web goes back by itself" wait_until 20 holds d2
-# preempt_delay is 5 s, and counts from when d2 could hold it, for which its kernel needs the servers.
+# preempt_delay (5 s) starts when d2 is eligible, which requires the servers to be in its kernel.
 expect_ge back_after_ms "$WAITED" 5000
 expect "each director has two groups again" wait_until 15 are_spread
-expect "the requests went on until here" end probe
+expect "the requests ran to the end" end probe
 join_line probe
 expect_le outage_ms "$(value outage_ms "$LINE")" 10
 expect_eq failed "$(value failed "$LINE")" 0
@@ -53,15 +55,15 @@ expect_eq failed "$(value failed "$LINE")" 0
 said on d2 lvs-agent switchover web --to d1 || give_up "web does not move"
 from=$(of cloud)
 said on "$from" lvs-agent switchover cloud --to "$(other "$from")"
-expect "the group without an address goes where it is wanted" wait_until 5 claimed_by "$(other "$from")"
+expect "the group without addresses is switched over" wait_until 5 claimed_by "$(other "$from")"
 sleep 7
-expect "what was moved by hand stays" holds d1
+expect "a manual move sticks" holds d1
 is_noted() { status r1 '.notes[]' | grep -qF 'VIP group web is on d1, which it prefers less than d2 (an administrator has moved it away from there'; }
-expect "status says why" is_noted
+expect "status reports why" is_noted
 
-# All that a node holds, at once.
+# Move all groups of a node at once.
 expect "d1 hands over several groups" said on d1 lvs-agent switchover
 expect "d2 holds all four" wait_until 5 has d2 4
 expect "d2 is emptied of them" wait_until 10 said on d2 lvs-agent maintenance on
 expect "d1 holds all four again" wait_until 5 has d1 4
-expect "nobody panicked" no_panic
+expect "no agent panicked" no_panic

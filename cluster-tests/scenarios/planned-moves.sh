@@ -41,7 +41,7 @@ moved() {
   survived "$1" "$2"
 }
 sticky() { echo "$(mapping http://10.0.0.104/) $(mapping http://10.0.0.103/)"; }
-# Asked in another order, round robin would map them differently.
+# Without persistence, round robin would map clients differently in this order.
 still_sticky() { CLIENTS="203 207 205" sticky >/dev/null && expect_eq "$1: persistent clients" "$(sticky)" "$first"; }
 
 first=$(sticky)
@@ -79,19 +79,19 @@ ALL=("${SERVICES[@]}")
 applied '[vip.vrrp]\nvrid = 51\npriorities = { d1 = 200, d2 = 100 }' 10.0.0.10{0..4} || give_up "VRRP does not come up"
 wait_until 20 holds d1 && sleep 5
 first=$(sticky)
-# By VRRP nobody has the VIP for the successor's skew time, 0.6 s here.
+# With VRRP the VIP is unheld for the successor's skew time, 0.6 s here.
 moved vrrp-maintenance 1500 'said on d1 lvs-agent maintenance on d1'
 still_sticky vrrp
-# Nobody announces a preemption, so a connection may have to retransmit once.
+# A preemption is not announced, so a connection may have to retransmit once.
 opened "${ALL[@]}"
 said on d1 lvs-agent maintenance off d1
 expect "d1 preempts" wait_until 20 holds d1
 survived vrrp-preempt 300
 moved vrrp-switchover 1500 'said on d1 lvs-agent switchover web'
 
-# A failover still resets connections, and soon.
+# A failover still resets connections, without a long hang.
 start lost on c probe tcp "$VIP:80" --every 50 --for 15
 sleep 0.5 && power-off "$(holder)"
 join_line lost
 expect_eq "a connection after a power loss" "$(value end "$LINE")" reset
-expect "nobody panicked" no_panic
+expect "no agent panicked" no_panic

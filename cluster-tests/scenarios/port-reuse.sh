@@ -1,12 +1,13 @@
 #!/bin/bash
-# A client whose source port was last used with a server that has been isolated, or has left, is answered at once by another server. So is one whom `persistence` has sent to that server, and one that keeps its port by UDP.
+# A client that reuses a source port last used with an ejected or removed server is answered at once
+# by another server. The same holds for persistent clients and UDP flows.
 # lab: --both-kernels
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/spread.sh"
 
 director=$(holder)
 URL=http://$VIP/
-# ask PORT: one request of $URL from that port of the client; leaves server, milliseconds and curl's exit status.
+# ask PORT: requests $URL from this source port. Sets $SERVER, $TOOK_MS and $STATUS (curl's).
 ask() {
   local answer
   answer=$(on c curl -s --max-time 5 --local-port "$1" -w ' %{time_total}' "$URL")
@@ -14,18 +15,20 @@ ask() {
   read -r SERVER SECONDS_TAKEN <<<"$(tr '\n' ' ' <<<"$answer")"
   TOOK_MS=$(awk -v s="${SECONDS_TAKEN:-$SERVER}" 'BEGIN { printf "%d", s * 1000 }')
 }
-# by_udp PORT: who answers a datagram from that port of the client within a second.
+# by_udp PORT: prints the server that answers a datagram from this source port within a second.
 by_udp() {
   on c perl -MIO::Socket::INET -e '
     my $socket = IO::Socket::INET->new(PeerAddr => $ARGV[0], PeerPort => 5300, LocalPort => $ARGV[1], Proto => "udp") or die $!;
     $socket->send("x"); my ($ready, $text) = ""; vec($ready, fileno($socket), 1) = 1;
     print $text if select($ready, undef, undef, 1) && defined $socket->recv($text, 99)' "$VIP" "$1"
 }
-# entries SERVER: how many entries the director keeps for a server: the client's connections, and that `persistence` sends it there. has SERVER: it is in the table.
+# entries SERVER: counts the director's connections and persistence templates for SERVER. has
+# SERVER: true if it is in the table.
 entries() { on "$director" ipvsadm -Lnc | awk -v to="$(address "$1"):" 'index($NF, to) == 1' | wc -l; }
 has() { on "$director" ipvsadm -Ln | grep -q -- "-> $(address "$1"):"; }
 
-# ports_of SERVER FIRST: asks from ports on until three answers came from the server; leaves these ports in $PORTS.
+# ports_of SERVER FIRST: tries source ports from FIRST up until three reach SERVER, and stores those
+# in $PORTS.
 ports_of() {
   local port
   PORTS=()
@@ -35,7 +38,7 @@ ports_of() {
   done
   [ ${#PORTS[@]} = 3 ] || give_up "$1 answered only ${#PORTS[@]} of 30 requests"
 }
-# reuse WHAT SERVER: asks again from $PORTS.
+# reuse WHAT SERVER: sends another request from each of $PORTS.
 reuse() {
   local port slowest=0 failed=0 same=0
   for port in "${PORTS[@]}"; do
@@ -65,26 +68,26 @@ sleep 0.5
 said on d1 lvs-agent apply "$SCRATCH/three.toml"
 expect "every server of three services is in" wait_until 20 all_in 9
 
-# The server to which `persistence` sends the client is the one that is isolated.
+# Eject the server that persistence has chosen for the client.
 URL=http://$VIP:7/
 ask 42000
 kept=$SERVER
 ask 42001
-expect_eq "who answers a client that comes again" "$SERVER" "$kept"
+expect_eq "the server for a returning client" "$SERVER" "$kept"
 for ((flow = 43000; flow < 43010; flow++)); do if [ "$(by_udp $flow)" = "$kept" ]; then break; fi; done
-expect_eq "who answers the same port by UDP again" "$(by_udp $flow)" "$kept"
+expect_eq "the server for the same UDP port" "$(by_udp $flow)" "$kept"
 URL=http://$VIP/
 ports_of "$kept" 40000
 expect_ge entries "$(entries "$kept")" 6
 cut "$director" "$kept"
-expect "$director sends nothing to $kept" wait_until 10 not has "$kept"
+expect "$director excludes $kept" wait_until 10 not has "$kept"
 reuse after_isolation "$kept"
 URL=http://$VIP:7/ PORTS=(42002 42003 42004)
 reuse after_isolation_with_persistence "$kept"
 URL=http://$VIP/
 instead=$(by_udp $flow)
 expect "by UDP another server answers then: '$instead'" grep -qx "r[123]" <<<"${instead/$kept/}"
-# The kernel ends them in a work item of its own.
+# The kernel expires them asynchronously.
 none_is_left() { [ "$(entries "$kept")" = 0 ]; }
 expect "no entries of $kept are left" wait_until 5 none_is_left
 heal
@@ -93,12 +96,12 @@ end answer-r1 answer-r2 answer-r3
 
 ports_of r3 41000
 expect "r3 leaves" on r3 lvs-agent leave
-expect "$director sends nothing to r3" wait_until 5 not sends_to "$director" r3
+expect "$director excludes r3" wait_until 5 not sends_to "$director" r3
 reuse after_leave r3
 
 on "$director" sysctl -qw net.ipv4.vs.expire_nodest_conn=0 net.ipv4.vs.conn_reuse_mode=1
 tuned() { [ "$(on "$director" sysctl -n net.ipv4.vs.{expire_nodest_conn,conn_reuse_mode} | tr '\n' ' ')" = "1 3 " ]; }
-expect "settings changed by hand are put back" wait_until 3 tuned
+expect "settings changed manually are restored" wait_until 3 tuned
 expect_le settings_back_ms "$WAITED" 1000
 expect "$director leaves" on "$director" lvs-agent leave
 expect_eq "the IPVS settings of $director, which has left" "$(on "$director" sysctl -n net.ipv4.vs.{expire_nodest_conn,conn_reuse_mode} | tr '\n' ' ')" "0 1 "

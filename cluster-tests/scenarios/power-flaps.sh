@@ -1,6 +1,7 @@
 #!/bin/bash
-# A director that loses its power every twelve seconds, forty times: the connections that it leaves open on the other nodes keep neither it nor others out.
-# lab: --rarely --timeout 900 -- forty starts of a node
+# A director loses power every twelve seconds, forty times. The half-open connections that it leaves
+# on other nodes lock out neither it nor others.
+# lab: --rarely --timeout 900 -- it boots a node forty times
 . "$(dirname "$0")/lib.sh"
 
 expect "the cluster serves at first" wait_until 20 serves
@@ -11,5 +12,5 @@ for ((n = 1; n <= 40; n++)); do
   sleep 11
 done
 expect_eq "refused connections" "$(grep -hF 'too many are open' "$LVS_LAB_LOG"/*.agent.log)" ''
-expect "d2 has the leader change the rules" wait_until 60 on d2 lvs-agent drain r1
+expect "d2 can change the configuration through the leader" wait_until 60 on d2 lvs-agent drain r1
 no_panic

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Power off all, power on: the cluster forms again from disk, with its rules.
+# After all nodes lose power, the cluster restarts from disk with its configuration.
 # lab: --gate --real-too
 . "$(dirname "$0")/lib.sh"
 

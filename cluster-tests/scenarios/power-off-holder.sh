@@ -1,5 +1,6 @@
 #!/bin/bash
-# Power off the holder: the VIP is on the other director, clients wait at most 500 ms, afterwards nothing fails.
+# The holder loses power: the VIP fails over with an outage of at most 500 ms, and no request fails
+# afterwards.
 # lab: --gate --real-too
 . "$(dirname "$0")/lib.sh"
 
@@ -23,7 +24,7 @@ expect_eq failed_afterwards "$(value failed "$LINE")" 0
 
 start probe on c probe http "http://$VIP/" --every 5 --for 10
 power-on "$first"
-expect "$first sends to every server again" wait_until 10 sends_to_all "$first"
+expect "$first has all servers in rotation again" wait_until 10 sends_to_all "$first"
 join_line probe
 expect_eq failed_while_it_came_back "$(value failed "$LINE")" 0
 expect "one director holds the VIP" held

@@ -1,24 +1,25 @@
 #!/bin/bash
-# Two directors and three witnesses check 200 agentless servers every second: how many probes and questions for the VIP reach each server, also where two services check it. With --long 5,000 servers.
-# lab: --rarely --cluster none --real-servers 4 --memory 2048 --timeout 1800 -- five agents ask a thousand times a second, or 25,000 times
+# Two directors and three witnesses check 200 agentless servers (5,000 with --long) every second.
+# Counts the checks and path probes that reach each server, also when two services share it.
+# lab: --rarely --cluster none --real-servers 4 --memory 2048 --timeout 1800 -- five agents send 1,000 probes a second, or 25,000 with --long
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/many-servers.sh"
 
-# All that observe may ask five times in an interval together (docs/isolation.md).
+# All checkers together send at most five probes per interval (docs/health-checks.md).
 BUDGET=5 SPAN=$(in_short 10 2)
 many_servers "$(in_short 200 5000)" d1 d2 r1 r2 r3
 form-cluster --hosts d1,d2,r1,r2,r3 "$SCRATCH/none.toml" || give_up "no cluster"
 
-# within_budget NAME COUNT MS: so many in that time are the budget, give or take a fifth.
+# within_budget NAME COUNT MS: expects COUNT probes in MS to be within 20% of the budget.
 within_budget() {
   local of_100=$(($2 * 100 * 1000 / $3 / SERVERS))
   expect_le "$1_of_100_servers_per_s" $of_100 $((BUDGET * 120))
-  expect "$1: all five ask" [ $of_100 -ge $((BUDGET * 80 + 1)) ]
+  expect "$1: all five checkers probe" [ $of_100 -ge $((BUDGET * 80 + 1)) ]
 }
 for services in $(in_short "1 2" 1); do
   apply_services "$services" '[service.check]' 'type = "tcp"' 'port = 80' 'interval = "1s"' 'witnesses = 3'
   POLL=0.5 expect "both directors have all servers" wait_until 30 both all_in
-  # At first all ask at once; from the next turn on each asks in its own.
+  # The first probes are simultaneous. Checkers are staggered from the second interval on.
   sleep 1.5
   now_ms begun
   read -r probes_before questions_before < <(asked)
@@ -28,4 +29,4 @@ for services in $(in_short "1 2" 1); do
   within_budget "services_$services.probes" $((probes - probes_before)) $((now - begun))
   within_budget "services_$services.questions_for_port_80" $((questions - questions_before)) $((now - begun))
 done
-expect "nobody panicked" no_panic
+expect "no agent panicked" no_panic

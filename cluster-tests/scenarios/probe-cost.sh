@@ -1,14 +1,17 @@
 #!/bin/bash
-# What checks of 200 agentless servers cost a director in processor time and memory, with the question for the VIP and then without, beside keepalived, which checks the same servers at the same time. With --long 5,000 servers.
-# lab: --rarely --as-packaged --time real --cluster none --real-servers 4 --timeout 900 -- processor time is measured three times, and memory after a minute each
+# A director's CPU time and memory for checking 200 agentless servers (5,000 with --long), with and
+# without the path probe. keepalived checks the same servers at the same time.
+# lab: --rarely --as-packaged --time real --cluster none --real-servers 4 --timeout 900 -- it measures CPU time three times, and memory for a minute each time
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/many-servers.sh"
 
-# In the long form less often, for the guest has one processor, which opens some 1,500 connections in a second.
+# The long form uses a longer interval, because the guest's one CPU opens only about 1,500
+# connections a second.
 INTERVAL=$(in_short 1 30) SPAN=$(in_short 30 60)
 many_servers "$(in_short 200 5000)" d1 d2
 
-# The agent is on d1, keepalived on d2. Both are measured in the same seconds: how fast this machine is changes from one minute to the next.
+# The agent runs on d1 and keepalived on d2. They are measured at the same time, because the
+# machine's speed varies from minute to minute.
 {
   printf '%s\n' 'vrrp_instance web {' '  interface eth0' '  virtual_router_id 51' '  priority 100' '  state MASTER' '  virtual_ipaddress { 10.0.0.101/32 }' '}' \
     'virtual_server 10.0.0.101 80 {' "  delay_loop $INTERVAL" '  lb_algo wlc' '  lb_kind DR' '  protocol TCP'
@@ -23,8 +26,8 @@ mapfile -t keepalived < <(echo "$parent" && pgrep -P "$parent")
 form-cluster --hosts d1 "$SCRATCH/none.toml" || give_up "no cluster of one director"
 mapfile -t agent < <(agent-pids d1 | cut -d ' ' -f 2)
 
-# cpu_us PID…: processor time of all their threads, those included that have ended. In a guest of User-Mode Linux each look at the clock is a system call, which
-# it is not elsewhere.
+# cpu_us PID…: CPU time of all their threads, including finished ones. Under User-Mode Linux, unlike
+# elsewhere, each clock read is a system call.
 cpu_us() { local pid && for pid in "$@"; do cat "/proc/$pid/stat"; done | awk '{ ticks += $14 + $15 } END { print ticks * 10000 }'; }
 memory_kb() { local field=$1 pid && shift && for pid in "$@"; do cat "/proc/$pid/status"; done | awk -v field="$field:" '$1 == field { kb += $2 } END { print kb }'; }
 count() { # SIGN
@@ -32,7 +35,8 @@ count() { # SIGN
   THEIR_US=$((THEIR_US + $1 * $(cpu_us "${keepalived[@]}"))) THEIR_PROBES=$((THEIR_PROBES + $1 * $(counted d2 ActiveOpens)))
   QUESTIONS=$((QUESTIONS + $1 * $(asked | cut -d ' ' -f 2)))
 }
-# measure NAME SECONDS LINE…: what both take and send while the agent's service has these lines, so many seconds after it got them.
+# measure NAME SECONDS LINE…: applies a service with these lines, waits SECONDS, then measures CPU
+# time and probes of both programs.
 measure() {
   apply_services 1 "${@:3}"
   sleep "$2"
@@ -44,10 +48,12 @@ measure() {
   figure "$1.cpu_ms_per_s" $((OUR_US / 1000 / SPAN))
   figure "$1.keepalived.cpu_ms_per_s" $((THEIR_US / 1000 / SPAN))
 }
-# beside_keepalived NAME LINE…: a probe by a check with these lines takes no more processor time than one of keepalived, and the agent no more memory.
+# beside_keepalived NAME LINE…: with these check lines, the agent uses no more CPU time per probe
+# and no more memory than keepalived.
 beside_keepalived() {
   local least=$((SERVERS * SPAN / INTERVAL * 9 / 10)) ours theirs
-  # At first the agent asks all servers at once. Who is kept waiting by that misses a turn and takes it as soon as it can, so that only the turns after the next one are as usual.
+  # The agent first probes all servers at once. Probes that this delays are caught up in the second
+  # interval, so measure from the third.
   measure "$1" $((2 * INTERVAL + 5)) '[service.check]' 'type = "tcp"' "interval = \"${INTERVAL}s\"" "${@:2}"
   expect_ge "$1.probes" "$OUR_PROBES" $least
   expect_ge "$1.keepalived.probes" "$THEIR_PROBES" $least
@@ -56,7 +62,7 @@ beside_keepalived() {
   figure "$1.cpu_us_per_probe" $ours
   figure "$1.keepalived.cpu_us_per_probe" $theirs
   expect_le "$1.percent_of_keepalived.cpu_per_probe" $((ours * 100 / theirs)) 100
-  # Every minute the agent lets go of what it has of its program and does not run. Just after that it has least: the most of a whole minute counts.
+  # Once a minute the agent drops its unused code pages, so use the maximum over a minute.
   sleep "$(in_short 30 0)"
   ours=$(for _ in $(seq 12); do memory_kb VmRSS "${agent[@]}" && sleep 5; done | sort -n | tail -n 1) theirs=$(memory_kb VmRSS "${keepalived[@]}")
   figure "$1.rss_without_files_kb" "$(memory_kb RssAnon "${agent[@]}")"
@@ -65,14 +71,14 @@ beside_keepalived() {
   expect_le "$1.rss_kb" "$ours" "$theirs"
 }
 
-# What the agent does besides checks, such as holding the VIP and watching the kernel's tables, is no cost of a probe.
+# Baseline: holding the VIP and polling the kernel are not part of a probe's cost.
 measure unchecked 10
 AT_REST_US=$OUR_US
-# As it comes the agent also asks for the VIP, which keepalived does not.
+# By default the agent also sends a path probe, which keepalived does not.
 beside_keepalived default
 expect_ge default.questions_for_the_vip "$QUESTIONS" $((OUR_PROBES * 9 / 10))
-# All checks change, those of keepalived too: what both need for that is not all given back.
+# Change all checks, in keepalived too. Neither program returns all the memory that a reload uses.
 sed -i 's/connect_timeout 1/connect_timeout 2/' "$SCRATCH/keepalived.conf"
 kill -HUP "$parent"
 beside_keepalived changed_to_no_in_path 'in_path = false'
-expect "nobody panicked" no_panic
+expect "no agent panicked" no_panic

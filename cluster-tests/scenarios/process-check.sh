@@ -1,15 +1,16 @@
 #!/bin/bash
-# A check of a process that the agent on each real server watches: its end takes the server out of both kernels at once, whatever its agent is doing since; a new one brings it back.
+# A process check, watched by the agent on each real server. When the process exits, the server
+# leaves both kernels at once and stays down across an agent restart. A new process brings it back.
 . "$(dirname "$0")/lib.sh"
 
-# Each host has a folder of its own there.
+# Each host has its own /run/lvs-agent.
 PIDFILE=/run/lvs-agent/shop.pid
 begins() { on "$1" sh -c "setsid sleep 100000 >/dev/null 2>&1 </dev/null & echo \$! >$PIDFILE"; }
 number() { on "$1" cat $PIDFILE; }
 verdict_on() { status d1 ".services[0].servers[] | select(.name == \"$1\") | .verdict"; }
 is_judged() { [ "$(verdict_on "$1")" = "$2" ]; }
 told() { on d1 lvs-agent explain "$1" | grep -q -- "$2"; }
-# rules CHECK: the cluster's, with this check.
+# rules CHECK: prints a cluster file with this check.
 rules() {
   printf '[[vip]]\nname = "web"\naddresses = ["%s"]\ninterface = "eth0"\n' "$VIP"
   printf '[[service]]\nname = "http"\nvip = "web"\nport = 80\nscheduler = "rr"\n[service.check]\ntype = "process"\n%s\n' "$1"
@@ -19,11 +20,11 @@ rules() {
 expect "the cluster serves" wait_until 20 serves
 for n in 1 2 3; do begins r$n; done
 rules "pidfile = \"$PIDFILE\"" >"$SCRATCH/process.toml"
-expect "the rules are applied" said on d1 lvs-agent apply "$SCRATCH/process.toml"
+expect "the configuration is applied" said on d1 lvs-agent apply "$SCRATCH/process.toml"
 expect "explain names the process" wait_until 5 told r1 "r1 itself: up .*the process of $PIDFILE runs"
 expect "all servers are in" wait_until 10 serves
 
-# Ends of processes, at other points of the checks' interval each time.
+# Kill the process at a different point of the check interval each time.
 worst=0
 for victim in r1 r2 r3; do
   sleep "0.$((RANDOM % 9))37"
@@ -34,15 +35,15 @@ for victim in r1 r2 r3; do
   now_ms now
   figure "isolated_ms.$victim" $((now - begun))
   if [ $((now - begun)) -gt $worst ]; then worst=$((now - begun)); fi
-  expect "$victim: why is told" wait_until 5 told $victim "process $process of $PIDFILE has ended"
+  expect "$victim: reason is reported" wait_until 5 told $victim "process $process of $PIDFILE has ended"
   if [ $victim = r1 ]; then
     sleep 12
-    expect "what the agent says holds for as long as the process is missing" is_judged r1 down
+    expect "r1 stays down while the process is missing" is_judged r1 down
     stop-agent r1
     sleep 3
-    expect "an agent that ends takes nothing back" is_judged r1 down
+    expect "stopping the agent does not clear the verdict" is_judged r1 down
     start-agent r1
-    expect "nor one that begins" wait_until 10 told r1 "r1 itself: down"
+    expect "a restarted agent reports it down again" wait_until 10 told r1 "r1 itself: down"
     expect "and r1 is still down" is_judged r1 down
   fi
   begins $victim
@@ -51,14 +52,14 @@ for victim in r1 r2 r3; do
 done
 expect_le isolated_ms.max $worst 100
 
-# By name, and what the file may not say.
+# Lookup by name, and an invalid configuration.
 rules 'name = "web"' >"$SCRATCH/name.toml"
 expect "a name is applied" said on d1 lvs-agent apply "$SCRATCH/name.toml"
 expect "a process is found by its name" wait_until 5 told r2 "r2 itself: up .*web runs"
 rules 'name = "nobody"' >"$SCRATCH/nobody.toml"
 said on d1 lvs-agent apply "$SCRATCH/nobody.toml"
 expect "no process by a name is down" wait_until 5 is_judged r2 down
-expect "and says so" wait_until 5 told r2 "no process is called nobody"
+expect "explain gives the reason" wait_until 5 told r2 "no process is called nobody"
 sed '$a agentless = true' "$SCRATCH/name.toml" >"$SCRATCH/agentless.toml"
 refused "a server without an agent" 'agentless.toml:[0-9]+:[0-9]+: a server with agentless = true' on d1 lvs-agent apply "$SCRATCH/agentless.toml"
 no_panic

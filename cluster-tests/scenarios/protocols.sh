@@ -1,6 +1,8 @@
 #!/bin/bash
-# UDP, SCTP and firewall marks by every way of forwarding, for IPv4 and IPv6: requests go to the servers in turn, and those of a client that is to come again to one; a table of it. Then a pool with all ways at once, and IPv4 within IPv6.
-# lab: --timeout 600 -- 39 services, each asked twelve times
+# UDP, SCTP and firewall marks with every forwarding method, for IPv4 and IPv6: requests are
+# distributed round robin, or to one server with persistence. Prints a table. Also tests a pool with
+# mixed methods, and IPv4 in IPv6.
+# lab: --timeout 600 -- 39 services get twelve requests each
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/spread.sh"
 
@@ -15,7 +17,7 @@ server() {
   printf '[[service.server]]\nname = "r%d"\naddress = "%s"\n' "$1" "$(own "r$1" "$2")"
   if [ $# -gt 2 ]; then printf '%s\n' "${@:3}"; elif [ "$2" = 6 ]; then printf 'node = "r%d"\n' "$1"; fi
 }
-# each COMMAND…: runs it with protocol, way, family, kind and port of each service.
+# each COMMAND…: runs COMMAND with the protocol, method, family, kind and port of each service.
 each() {
   local protocol way family kind port=20000
   for protocol in "${PROTOCOLS[@]}"; do
@@ -36,12 +38,12 @@ written() { # PROTOCOL WAY FAMILY KIND PORT
   if [ "$1" = mark ]; then printf 'mark = %d\n' "$5"; else printf 'protocol = "%s"\nport = %d\n' "$1" "$5"; fi
   [ "$4" = turn ] || printf '[service.persistence]\ntimeout = "60s"\n'
   for n in 1 2 3; do
-    # What came by a mark is led back by hand below, as on servers without an agent.
+    # The return path for NAT by mark is set up manually below, as on agentless servers.
     if [ "$1-$2" = mark-nat ]; then server $n "$3" 'agentless = true'; else server $n "$3"; fi
   done
 }
 {
-  # The last two are the way back of translated answers.
+  # The last two addresses are the gateways for NAT responses.
   printf '[[vip]]\nname = "web"\naddresses = ["%s", "%s", "%s", "%s"]\ninterface = "eth0"\n' "$VIP" $V6 $WAY_BACK $WAY_BACK_V6
   each written
   service each-datagram "$VIP" rr && printf 'protocol = "udp"\nport = 5300\none_packet = true\n' && server 1 4 && server 2 4 && server 3 4
@@ -52,13 +54,13 @@ expect "the cluster serves at first" wait_until 20 serves
 said on d1 lvs-agent apply "$SCRATCH/all.toml" || give_up "39 services are not applied"
 expect "every server of each is in" wait_until 30 all_in 117
 
-# Servers answer at the VIP, or at their own address where that is put in its place.
+# Servers listen on the VIP, or on their own address with NAT.
 places() { # SERVER PROTOCOL WAY FAMILY KIND PORT
   local at
   if [ "$3" = nat ]; then at=$(own "$1" "$4"); else at=$(vip_of "$4"); fi
   [ "$2" = mark ] || echo "$2,$at,$6"
 }
-# The way back of what came by a mark, as an administrator would make it.
+# Sets up the return path for NAT by mark, as an administrator would.
 leads_back() { # PROTOCOL WAY FAMILY KIND PORT
   local server
   [ "$1-$2" = mark-nat ] || return 0
@@ -73,7 +75,7 @@ for server in r1 r2 r3; do
   start web-$server on $server web $server $(seq 20000 20035) 8000 8001
 done
 each leads_back
-# Packets to a port get the mark that is its number.
+# Marks packets with their destination port number.
 marks() { # PROTOCOL WAY FAMILY KIND PORT
   local director protocol=ip
   [ "$1" = mark ] || return 0
@@ -102,15 +104,15 @@ asked() { # PROTOCOL WAY FAMILY KIND PORT
   printf '%-6s %-4s IPv%s %-5s %s\n' "$1" "$2" "$3" "$4" "$got"
 }
 each asked
-expect_eq "services that spread requests otherwise than promised" "$WRONG" ""
+expect_eq "services with an unexpected distribution" "$WRONG" ""
 
 expect_eq "UDP, each datagram by itself" "$(on c perl -MIO::Socket::INET -e '
   my $socket = IO::Socket::INET->new(PeerAddr => $ARGV[0], PeerPort => 5300, Proto => "udp") or die $!;
   for (1 .. 12) { $socket->send("x"); my ($ready, $text) = ""; vec($ready, fileno($socket), 1) = 1; select($ready, undef, undef, 1) and defined $socket->recv($text, 99) and print $text }
 ' "$VIP" | spread)" 4/4/4
 methods() { on "$(holder)" ipvsadm -Ln -t "$VIP:8000" | awk '$1 == "->" && $2 ~ /^10/ { print $3 }' | sort | tr '\n' ' '; }
-expect_eq "one pool by all ways: how the kernel forwards" "$(methods)" "Masq Route Tunnel "
-expect_eq "one pool by all ways" "$(by_http "http://$VIP:8000/")" 4/4/4
+expect_eq "mixed pool: forwarding methods" "$(methods)" "Masq Route Tunnel "
+expect_eq "mixed pool: distribution" "$(by_http "http://$VIP:8000/")" 4/4/4
 expect_eq "IPv4 within IPv6 by GRE" "$(by_http "http://$VIP:8001/")" 4/4/4
 end answer-r1 answer-r2 answer-r3 web-r1 web-r2 web-r3
 no_panic

@@ -1,7 +1,8 @@
 #!/bin/bash
-# Three real servers that vote lose their power, and the majority with it: a director holds the VIP by fallback within 1.5 s, gets the lease without a
-# move when they are back, and with on_quorum_loss = "release" nobody holds it.
-# lab: --gate --real-servers 4 -- a majority is lost and comes back twice
+# Three voting real servers lose power, and with them the quorum. A director holds the VIP in
+# fallback mode within 1.5 s, and regains the lease without a move when they return. With
+# on_quorum_loss = "release" the VIP is dropped.
+# lab: --gate --real-servers 4 -- the quorum is lost and regained twice
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/majority.sh"
 
@@ -28,9 +29,9 @@ expect_le outage_ms "$(value outage_ms "$LINE")" 1500
 figure failed_requests "$(value failed "$LINE")"
 second=$(holder)
 figure moved "$([ "$first" = "$second" ] && echo 0 || echo 1)"
-expect "one director holds the vip" held
-expect "it says in its log that it does so by fallback" logged "vip taken by fallback" "$second"
-expect "status says so" mode_is "$second" fallback
+expect "one director holds the VIP" held
+expect "it logs fallback mode" logged "vip taken by fallback" "$second"
+expect "status reports it" mode_is "$second" fallback
 expect "status calls it a problem" problem "$second" "$second holds VIP group web by fallback, without a majority of the voters"
 expect "the dead servers are out of both pools, though there is no quorum" wait_until 10 both alone_serves
 watching 3
@@ -39,7 +40,8 @@ expect_eq changes_without_a_majority "$(value changes "$LINE")" 0
 join_line probe
 expect_eq failed_without_a_majority "$(value failed "$LINE")" 0
 
-# The guard of the fallback holder is killed, and its worker: its kernel stops at the end of what it had, as with a lease, and the other director holds it.
+# Kill the fallback holder's guard and worker. The fence blocks its VIP as it does with a lease, and
+# the other director takes over.
 watching 5
 sleep 1
 # shellcheck disable=SC2046
@@ -50,11 +52,11 @@ join_line probe
 expect_le outage_ms_when_its_guard_is_killed "$(value outage_ms "$LINE")" 1500
 killed=$second
 second=$(holder)
-expect "the other director holds the vip" [ "$second" = "$(other "$killed")" ]
+expect "the other director holds the VIP" [ "$second" = "$(other "$killed")" ]
 stop-agent "$killed" >/dev/null 2>&1
 start-agent "$killed"
 expect "the agent is back" wait_until 20 answers "$killed"
-expect "the vip stays" holds "$second"
+expect "the VIP stays" holds "$second"
 
 mark
 watching 8
@@ -65,16 +67,16 @@ expect_eq changes_when_it_is_back "$(value changes "$LINE")" 0
 expect_eq arp_macs_max_when_it_is_back "$(value arp_macs_max "$LINE")" 1
 join_line probe
 expect_eq failed_when_it_is_back "$(value failed "$LINE")" 0
-expect "$second holds the vip by a lease" wait_until 5 mode_is "$second" lease
+expect "$second holds the VIP by a lease" wait_until 5 mode_is "$second" lease
 expect_eq holder_when_it_is_back "$(holder)" "$second"
 expect "all serve again" wait_until 30 serves
 
 sed 's/^interface = .*/&\non_quorum_loss = "release"/' "$SCRATCH/four.toml" >"$SCRATCH/release.toml"
-expect "the rules say release" said on d1 lvs-agent apply "$SCRATCH/release.toml"
+expect "on_quorum_loss = release is applied" said on d1 lvs-agent apply "$SCRATCH/release.toml"
 expect "five nodes vote again" wait_until 30 eval '[ "$(voters)" = "d1 d2 r1 r2 r3" ]'
 lose_majority
 sleep 3
 expect_eq holders_with_release "$(holder)" ""
 regain_majority
-expect "the vip is held again" wait_until 20 held
+expect "the VIP is held again" wait_until 20 held
 expect "no panic" no_panic

@@ -1,5 +1,6 @@
 #!/bin/bash
-# The Raft log truncated or overwritten on one node: it refuses to start, naming the file, or rejoins clean; others go on.
+# One node's Raft log is truncated or overwritten. The node either refuses to start and names the
+# file, or rejoins cleanly. The others are unaffected.
 . "$(dirname "$0")/lib.sh"
 
 log=/var/lib/lvs-agent/raft.redb
@@ -26,11 +27,11 @@ for damage in truncated overwritten; do
     figure "$damage" refused
     expect "$node names the file it refuses" grep -q $log "$LVS_LAB_LOG/$node.agent.log"
     agent-pids "$node" >/dev/null && stop-agent "$node" --signal KILL
-    # What the error says.
+    # Follow the advice in the error message.
     on "$node" sh -c "mkdir -p /var/lib/lvs-agent/away && mv $log /var/lib/lvs-agent/identity.json /var/lib/lvs-agent/away" || give_up "the files of $node stay"
     start-agent "$node"
     seed=$(if [ "$node" = d1 ]; then echo d2; else echo d1; fi)
-    expect "$node joins anew, without a token" wait_until 10 on "$node" lvs-agent join "$(address $seed)"
+    expect "$node joins again, without a token" wait_until 10 on "$node" lvs-agent join "$(address $seed)"
     expect "$node is back without its log" wait_until 20 back "$node"
   fi
 done

@@ -12,7 +12,7 @@ refused "a recovery with a quorum" "nothing to recover" on "$survivor" lvs-agent
 power-off "$lost" && power-off r1
 expect "the quorum is lost" wait_until 10 not has_quorum "$survivor"
 wait_until 10 not has_quorum r2
-expect "the VIP is held by fallback" wait_until 10 problem "$survivor" "by fallback"
+expect "the VIP is held in fallback mode" wait_until 10 problem "$survivor" "by fallback"
 refused "a recovery on a real server" "no director" on r2 lvs-agent recover --yes
 refused "a recovery without --yes" "say --yes" on "$survivor" lvs-agent recover
 
@@ -20,11 +20,11 @@ traffic 100
 expect "the cluster is recovered" said on "$survivor" lvs-agent recover --yes --json
 expect_eq "the nodes that it names as lost" "$(jq -r '.unreachable | join(" ")' "$SCRATCH/said")" "$lost r1"
 expect "the survivors have its state" wait_until 20 agree "$survivor" 3
-expect_eq "rules, overrides, tokens and CA" "$(settings "$survivor")" "$before"
-expect "the rules can be changed" apply_weight "$survivor" 5
+expect_eq "configuration, overrides, tokens and CA" "$(settings "$survivor")" "$before"
+expect "the configuration can be changed" apply_weight "$survivor" 5
 expect_eq "the VIP is held by" "$(status "$survivor" '.vips[0].mode')" lease
 
-# Together these two are a majority of the former voters.
+# These two are a majority of the old voters.
 power-on "$lost" && power-on r1
 expect "the lost voters take the recovered state" wait_until 30 agree "$survivor" 5
 undisturbed

@@ -1,5 +1,6 @@
 #!/bin/bash
-# The remote API: who has no identity, another cluster's, a revoked one, a node's, a read-only one, an admin's; and what each may do.
+# Access control of the remote API, for no identity and for a foreign, revoked, node, read-only and
+# admin identity.
 # lab: --gate --cluster none
 . "$(dirname "$0")/lib.sh"
 
@@ -35,17 +36,17 @@ refused "another cluster's identity: status" "certificate|ca|cluster" remote for
 refused "a revoked identity: status" "revoked|identity|certificate" remote gone status
 expect_eq "HTTP status without a certificate" "$(on c curl -sk -m 5 -o "$SCRATCH/body" -w '%{http_code}' "https://$SERVER/v1/status")" 401
 cat "$SCRATCH/body" && echo
-expect "the answer says how to get one" grep -q "identity create" "$SCRATCH/body"
+expect "the answer reports how to get one" grep -q "identity create" "$SCRATCH/body"
 expect_eq "the revision after all refusals" "$(status d1 .cluster.revision)" "$revision"
 
 expect "admin: apply" said remote ops apply "$SCRATCH/three.toml"
 weighs_three() { on "$1" ipvsadm -Ln | awk '$1 == "->" && $2 ~ /^10/ && $4 != 3 { other = 1 } END { exit other }'; }
-expect "the rules are in the kernels" wait_until 5 both weighs_three
-expect "who changed what is logged" logged 'ops.*10\.0\.0\.10|10\.0\.0\.10.*ops' d1
+expect "the new weights are in the kernels" wait_until 5 both weighs_three
+expect "the change is logged with identity and address" logged 'ops.*10\.0\.0\.10|10\.0\.0\.10.*ops' d1
 expect "admin: token create" remote ops token create --json
-refused "admin: leave, which is the node's own" "node|itself" remote ops leave
+refused "admin: leave, which is local only" "node|itself" remote ops leave
 expect_eq "the members" "$(members d1)" "d1 d2 r1 r2"
 not_open() { ! on c timeout 2 bash -c "exec 3<>/dev/tcp/$1/7443" 2>/dev/null; }
 expect "nothing listens where it is not configured" not_open 10.0.0.12
-expect "nobody panicked" no_panic
+expect "no agent panicked" no_panic
 undisturbed

@@ -1,5 +1,6 @@
 #!/bin/bash
-# VIP groups are renamed, split, and merged under traffic: no VIP moves that need not move, no request fails, and no two MACs answer.
+# VIP groups are renamed, split and merged under traffic. No VIP moves unnecessarily, no request
+# fails, and two MACs never answer.
 # lab:
 . "$(dirname "$0")/lib.sh"
 
@@ -12,16 +13,17 @@ rules() {
     sed -e "s/\"10.0.0.100\"/\"${addresses//,/\", \"}\"/; s/\"web\"/\"$group\"/; s/^name = \"http\"/name = \"http-$group\"/" "$LVS_LAB_CLUSTER"
   done >"$1"
 }
-# applied GROUP=ADDRESS…: these are the groups now.
+# applied GROUP=ADDRESS…: applies these groups.
 applied() {
   rules "$SCRATCH/rules.toml" "$@"
-  on d1 lvs-agent apply "$SCRATCH/rules.toml" >"$SCRATCH/applied" 2>&1 || { cat "$SCRATCH/applied" && give_up "the rules are not applied: $*"; }
+  on d1 lvs-agent apply "$SCRATCH/rules.toml" >"$SCRATCH/applied" 2>&1 || { cat "$SCRATCH/applied" && give_up "the configuration is not applied: $*"; }
 }
-# on_host ADDRESS: which director has it.
+# on_host ADDRESS: prints the director that has it.
 on_host() { local host && for host in d1 d2; do ! ip -n $host -o addr show dev eth0 | grep -q " $1/32 " || echo $host; done; }
 has_host() { [ "$(on_host "$1" | wc -l)" = 1 ]; }
 serves_at() { on c probe http "http://$1/" --every 20 --for 0.2 | grep -q ' failed=0 '; }
-# undisturbed_by WHAT OUTAGE_MS MOVES GROUP=ADDRESS…: requests to both VIPs while these become the groups; that many of the two move to another director.
+# undisturbed_by WHAT OUTAGE_MS MOVES GROUP=ADDRESS…: applies these groups under traffic to both
+# VIPs, and expects MOVES of them to move.
 undisturbed_by() {
   local what=$1 address before after moved=0
   for address in $VIP $OTHER; do
@@ -37,7 +39,8 @@ undisturbed_by() {
     expect_le "outage_ms_${what}_${address##*.}" "$(value outage_ms "$LINE")" "$2"
     join_line "watch_$address"
     expect_eq "most directors that had $address at a time, by $what" "$(value holders_max "$LINE")" 1
-    # Where it moves within the two milliseconds of a sample, the former director may answer, and the new one announce itself.
+    # If a VIP moves within one 2 ms sample, the old holder's reply and the new holder's
+    # announcement may both be seen.
     [ "$3" != 0 ] || expect_eq "most MACs for $address at a time, by $what" "$(value arp_macs_max "$LINE")" 1
     after+=" $(on_host $address)"
   done
@@ -48,7 +51,7 @@ undisturbed_by() {
 }
 
 applied web=$VIP,$OTHER
-wait_until 10 has_host $OTHER || give_up "nobody has $OTHER"
+wait_until 10 has_host $OTHER || give_up "no director has $OTHER"
 wait_until 20 serves_at $OTHER || give_up "$OTHER is not served"
 
 undisturbed_by rename 10 0 www=$VIP,$OTHER
@@ -56,14 +59,14 @@ undisturbed_by split 10 0 www=$VIP shop=$OTHER
 undisturbed_by merge 10 0 shop=$VIP,$OTHER
 undisturbed_by move_to_another_group 10 0 shop=$VIP www=$OTHER
 
-# Two groups on two directors become one.
+# Merge two groups that are on different directors.
 for ((n = 1; n <= 12; n++)); do
   applied shop=$VIP
   applied shop=$VIP "s$n=$OTHER"
-  wait_until 10 has_host $OTHER || give_up "nobody has $OTHER"
+  wait_until 10 has_host $OTHER || give_up "no director has $OTHER"
   [ "$(on_host $OTHER)" = "$(on_host $VIP)" ] || break
 done
 expect "they are on two directors" not [ "$(on_host $OTHER)" = "$(on_host $VIP)" ]
 wait_until 20 serves_at $OTHER || give_up "$OTHER is not served"
 undisturbed_by merge_across 10 1 both=$VIP,$OTHER
-expect "nobody panicked" no_panic
+expect "no agent panicked" no_panic

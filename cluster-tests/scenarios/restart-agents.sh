@@ -1,5 +1,6 @@
 #!/bin/bash
-# Restart all agents under traffic: one by one no request fails; all at once rules and VIP come back.
+# Restarts all agents under traffic. A rolling restart fails no request, and after a simultaneous
+# restart the services and the VIP return.
 . "$(dirname "$0")/lib.sh"
 
 back() { [ "$(status "$1" '[.nodes[] | select(.reachable)] | length')" = 5 ] && [ "$(status "$1" .cluster.quorum)" = true ]; }
@@ -22,8 +23,8 @@ start probe on c probe http "http://$VIP/" --every 10 --for 25
 for host in r1 r2 r3 d1 d2; do stop-agent $host & PIDS[$host]=$!; done
 for host in r1 r2 r3 d1 d2; do wait "${PIDS[$host]}"; done
 for host in r1 r2 r3 d1 d2; do start-agent $host; done
-expect "rules and VIP come back" wait_until 20 serves
+expect "services and VIP come back" wait_until 20 serves
 figure all_at_once_back_ms "$WAITED"
 join_line probe
 figure all_at_once_outage_ms "$(value outage_ms "$LINE")"
-expect_eq "the rules of d1 after the restart" "$(on d1 ipvsadm -Sn)" "$before"
+expect_eq "the IPVS table of d1 after the restart" "$(on d1 ipvsadm -Sn)" "$before"

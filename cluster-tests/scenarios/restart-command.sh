@@ -1,5 +1,7 @@
 #!/bin/bash
-# restart replaces the worker of each node under traffic: no request fails, the VIP stays. Where systemd runs the agent, the guard follows and gives its VIP away. A node that cannot be spared is left as it is.
+# `restart` replaces each node's worker under traffic, with no failed request and no VIP move. Under
+# systemd it also restarts the guard, which hands over its VIP. A node that the cluster cannot spare
+# is not restarted.
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/systemd.sh"
 
@@ -27,9 +29,9 @@ expect "every server is in on both directors" both sends_to_all
 sleep 3
 undisturbed
 
-# Nobody else could take the VIP: nothing is touched.
+# No other director can take the VIP, so nothing is restarted.
 stop-agent "$(other "$director")"
-expect "$director does not hear it any more" wait_until 10 not hears "$director" "$(other "$director")"
+expect "$director sees it as unreachable" wait_until 10 not hears "$director" "$(other "$director")"
 before=$(agent-pids "$director")
 now_ms begun
 expect "the holder is not restarted while the other director is down" \
@@ -39,14 +41,14 @@ now_ms now
 expect_le gave_up_after_ms $((now - begun)) 7000
 expect_eq "processes of the holder" "$(agent-pids "$director")" "$before"
 start-agent "$(other "$director")"
-expect "it is restarted once that is back" said on "$director" lvs-agent restart
-expect "the guard is said to be of before" grep -q '^worker replaced, it runs lvs-agent .*the guard still runs version' "$SCRATCH/said"
-# No agent.
+expect "the restart succeeds once the other director is back" said on "$director" lvs-agent restart
+expect "the output reports that the guard still runs the old version" grep -q '^worker replaced, it runs lvs-agent .*the guard still runs version' "$SCRATCH/said"
+# Without a running agent.
 stop-agent r3
-expect "without an agent it says so" ends_with 3 'cannot reach the agent' on r3 lvs-agent restart
+expect "without an agent it reports it" ends_with 3 'cannot reach the agent' on r3 lvs-agent restart
 start-agent r3
 
-# As on a machine: systemd runs the agents of the holder and of a real server.
+# Now systemd runs the agents of the holder and of one real server.
 for host in "$director" r1; do
   expect "systemd runs on $host" boot "$host" lvs-agent.service
   expect "lvs-agent is active on $host" wait_until 30 active "$host"
@@ -54,7 +56,7 @@ for host in "$director" r1; do
 done
 expect "the cluster serves" wait_until 20 serves
 if ! holds "$director"; then
-  # It comes back to the node that this is about.
+  # Move the VIP back to the director under test.
   expect "the other director is withdrawn" said on "$(other "$director")" lvs-agent withdraw
   expect "the VIP is on $director" wait_until 10 holds "$director"
   stop-agent "$(other "$director")" && start-agent "$(other "$director")"
@@ -73,12 +75,12 @@ done
 expect "the VIP is on the other director" holds "$(other "$director")"
 expect "the cluster serves after that" wait_until 20 serves
 sleep 3
-expect "requests and watch went on until here" end probe watch
+expect "requests and watch ran to the end" end probe watch
 join_line probe
 expect_eq failed "$(value failed "$LINE")" 0
 grep -v " ok" "$LVS_LAB_LOG/probe2.log" | head -n 5
 join_line watch
-# One hand-over: first the other director has the VIP as well, then it alone.
+# A handover is two changes: both directors have the VIP, then only the new one.
 expect_eq changes_of_holder "$(value changes "$LINE")" 2
 expect_eq arp_macs_max "$(value arp_macs_max "$LINE")" 1
 [ $BROKEN = 0 ] || tail -n 40 "$SCRATCH"/systemd.*.log

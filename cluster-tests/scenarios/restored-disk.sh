@@ -1,5 +1,6 @@
 #!/bin/bash
-# Nodes that are put back to an earlier disk image catch up: the only voter of two, its follower, a voter of three, and one that was the only voter back then.
+# Nodes restored from an older disk image catch up: the sole voter of two nodes, its follower, one
+# of three voters, and a node that was the sole voter in the image.
 # lab: --cluster none --timeout 600 -- six restores, and a cluster without servers is slow to form
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/lifecycle.sh"
@@ -21,7 +22,8 @@ catches_up d2 2
 roll_back d1 d1-early
 catches_up d1 2
 
-# The voter is restored and changed while the other director is off: the administrator's last change counts.
+# The voter is restored and then changed while the other director is off. The administrator's latest
+# change wins.
 power-off d2
 roll_back d1 d1-early
 wait_until 20 has_quorum d1 && sleep 5
@@ -40,7 +42,7 @@ roll_back d2 d2-voter
 apply_weight d1 6 && current=$(settings d1)
 catches_up d2 3
 
-# By this image d1 decides alone. It must not take the VIP from d2.
+# In this image d1 is the sole voter. It must not take the VIP from d2.
 power-off d1 && wait_until 10 holds d2 && power-on d1 && wait_until 30 agree d2 3
 start watch watch-holders --every 10 --no-arp --for 100
 roll_back d1 d1-early
@@ -48,7 +50,7 @@ catches_up d1 3
 end watch && join_line watch
 expect_eq holders_max "$(value holders_max "$LINE")" 1
 
-# The restored voter is needed for the majority: it must elect the current one.
+# The quorum needs the restored voter, which must elect the up-to-date one.
 power-off r1 && power-off d1
 roll_back d2 d2-voter
 power-on d1

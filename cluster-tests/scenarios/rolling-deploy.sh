@@ -1,5 +1,6 @@
 #!/bin/bash
-# A rolling deploy and its rollback cause no outage: flap damping holds no server back that would leave clients with a dead one or the sorry server.
+# A rolling deploy and its rollback cause no outage: flap damping never holds a server back if
+# clients would be left with a dead server or the sorry server.
 . "$(dirname "$0")/lib.sh"
 
 roll() {
@@ -28,4 +29,4 @@ start probe on c probe http "http://$VIP/" --every 50 --for 60
 roll deploy && roll rollback
 end probe && join_line probe
 expect_le outage_ms_with_sorry_server "$(value outage_ms "$LINE")" 500
-expect "nobody panicked" no_panic
+expect "no agent panicked" no_panic

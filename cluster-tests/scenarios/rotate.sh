@@ -1,10 +1,12 @@
 #!/bin/bash
-# keys rotate and ca rotate under traffic: no request fails, no node drops out, the old key and CA are gone in the end.
-# lab: --timeout 900 -- two rotations, each with a minute for those that were away, under traffic
+# `keys rotate` and `ca rotate` under traffic: no request fails, no node drops out, and the old key
+# and CA are removed.
+# lab: --timeout 900 -- two rotations under traffic, each of which waits a minute for absent nodes
 . "$(dirname "$0")/lib.sh"
 
 security() { status "$1" ".cluster.security | $2"; }
-# Looks every second, from each director in turn, until told to stop. One process a look.
+# Polls status once a second, alternating between the directors, until $SCRATCH/stop exists. Starts
+# only one process per poll.
 watch_members() {
   local from=d1 seen
   while [ ! -e "$SCRATCH/stop" ]; do
@@ -38,12 +40,12 @@ sleep 3
 touch "$SCRATCH/stop"
 join_line members
 figure looks_at_members "$(wc -l <"$SCRATCH/unheard")"
-expect_eq "looks at which somebody was not heard" "$(grep -c . "$SCRATCH/unheard")" 0
+expect_eq "samples with an unreachable node" "$(grep -c . "$SCRATCH/unheard")" 0
 expect_eq "guards and workers" "$(pids d1 d2 r1 r2 r3)" "$everybody"
 
-# What came through it works on: rules, a node that starts anew.
-expect "the cluster takes rules" on d2 lvs-agent apply "$LVS_LAB_CLUSTER"
+# After the rotations, `apply` and a restart still work.
+expect "the cluster accepts a configuration change" on d2 lvs-agent apply "$LVS_LAB_CLUSTER"
 stop-agent r3 && start-agent r3
 expect "r3 is back" wait_until 10 hears d1 r3
-expect "nobody panicked" no_panic
+expect "no agent panicked" no_panic
 undisturbed

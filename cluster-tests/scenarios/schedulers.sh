@@ -1,6 +1,7 @@
 #!/bin/bash
-# Every scheduler by every way of forwarding, for IPv4 and IPv6: real requests and open connections are spread as the scheduler promises, a table of it; and servers with thresholds get no more than those.
-# lab: --timeout 600 -- 140 services are asked twelve times each, and it waits for connections to be forgotten
+# Every scheduler distributes requests and open connections as expected, with every forwarding
+# method and for IPv4 and IPv6. Prints a table. Also tests connection thresholds.
+# lab: --timeout 600 -- 140 services get twelve requests each, and it waits for connections to expire
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/spread.sh"
 
@@ -17,7 +18,7 @@ servers() {
   done
 }
 {
-  # The last two are the way back of translated answers.
+  # The last two addresses are the gateways for NAT responses.
   printf '[[vip]]\nname = "web"\naddresses = ["%s", "%s", "10.0.0.101", "2001:db8::101"]\ninterface = "eth0"\n' "$VIP" $V6
   port=10000
   for scheduler in "${SCHEDULERS[@]}"; do
@@ -29,7 +30,7 @@ servers() {
         case $way in
         dr) servers $family ;;
         nat) printf 'forward = "nat"\n' && servers $family 'port = 80' ;;
-        # GUE is taken at IPv4 addresses only: it carries IPv6 within.
+        # GUE is received only on IPv4 addresses, and carries IPv6 inside.
         gue) printf 'forward = "tun"\ntunnel = "gue"\n' && servers 4 ;;
         *) printf 'forward = "tun"\ntunnel = "%s"\n' "$way" && servers $family ;;
         esac
@@ -37,12 +38,13 @@ servers() {
       port=$((port + 1))
     done
   done
-  # r1 gets connections again when it has none left, r2 when it has fewer than three quarters of the upper threshold, r3 always.
+  # r1 gets connections again once it has none, r2 once it is below three quarters of its upper
+  # threshold, and r3 always.
   service limited "$VIP" rr && printf 'port = 10900\n'
   printf '[[service.server]]\nname = "r1"\naddress = "10.0.0.21"\nupper_threshold = 4\nlower_threshold = 1\n'
   printf '[[service.server]]\nname = "r2"\naddress = "10.0.0.22"\nupper_threshold = 4\n'
   printf '[[service.server]]\nname = "r3"\naddress = "10.0.0.23"\n'
-  # A connection that has ended counts for that long.
+  # A closed connection counts until this timeout.
   printf '[ipvs]\ntcp_fin_timeout = "5s"\n'
 } >"$SCRATCH/all.toml"
 expect "the cluster serves at first" wait_until 20 serves
@@ -55,8 +57,9 @@ for server in r1 r2 r3; do
 done
 sleep 0.5
 
-# open NAME PORT N: so many connections more, which stay open until close NAME…; connections PORT [all]: which server has how many of them, as "A/B/C" of r1,
-# r2 and r3; with "all" those that have ended count, too, for as long as the kernel counts them.
+# open NAME PORT N: opens N connections, which stay open until `close NAME…`.
+# connections PORT [all]: prints the connections of r1, r2 and r3 as "A/B/C". "all" includes closed
+# ones that the kernel still counts.
 open() { start "open-$1" on c probe tcp "$VIP:$2" --connections "$3" --every 1000 --for 240; }
 close() { local name && for name in "$@"; do kill "${PIDS[open-$name]}" && wait "${PIDS[open-$name]}"; done; }
 connections() {
@@ -73,7 +76,8 @@ port_of() { # SCHEDULER WAY
     done
   done
 }
-# Those that go by open connections: three, and then more, over weights 1, 2 and 3. With so many there is one way only to spread them.
+# Schedulers that use connection counts: open three connections, then more, over weights 1, 2 and 3.
+# These totals have only one valid distribution.
 declare -A FIRST=([lc]=1/1/1 [wlc]=1/1/1 [sed]=0/1/2 [nq]=1/1/1) MORE=([lc]=12 [wlc]=9 [sed]=12 [nq]=12) THEN=([lc]=5/5/5 [wlc]=2/4/6 [sed]=2/5/8 [nq]=2/5/8)
 for round in first 'then'; do
   for scheduler in lc wlc sed nq; do
@@ -88,7 +92,8 @@ for round in first 'then'; do
     for way in dr nat ipip; do expect_eq "$scheduler by $way: open connections, $round" "$(connections "$(port_of $scheduler $way)")" "$wanted"; done
   done
 done
-# Of two servers that are drawn by weight the one with less to do: near the weights, and never the same twice.
+# twos draws two servers by weight and picks the less loaded, so its result is random but close to
+# the weights.
 open twos "$(port_of twos dr)" 120
 sleep 1
 IFS=/ read -r a b c <<<"$(connections "$(port_of twos dr)")"
@@ -116,9 +121,9 @@ for scheduler in "${SCHEDULERS[@]}"; do
   done
   echo
 done
-expect_eq "services that spread requests otherwise than promised" "$wrong" ""
+expect_eq "services with an unexpected distribution" "$wrong" ""
 
-# Thresholds: three connections, which stay, and twelve, which do not.
+# Thresholds: three connections stay open, and twelve are closed again.
 has_all() { [ "$(connections 10900 all)" = "$1" ]; }
 open stay 10900 3
 sleep 0.5

@@ -1,13 +1,16 @@
 #!/bin/bash
-# Script checks: run as their user and with no rights, judged by the quorum, killed at their timeout, unsafe ones not run; they outlive the worker. Who cannot run them is named, and the others decide, also one alone.
+# Script checks run as their own user without privileges, are decided by majority, are killed on
+# timeout, and survive a worker restart. Unsafe scripts are not run. A checker that cannot run its
+# script is named, and the others decide, even if only one is left.
 # lab: --cluster none
 . "$(dirname "$0")/lib.sh"
 
-# What the script does for a server stands in $BOARD/SERVER; it leaves notes there.
+# $BOARD/SERVER controls the script's behaviour for a server. The script records its environment in
+# $BOARD.
 BOARD=/run/script-check
 mkdir -p $BOARD && chmod 1777 $BOARD
 echo 'lvs-check:x:963:964::/nonexistent:/usr/sbin/nologin' >>/etc/passwd
-check() { # HOST: its script
+check() { # HOST: prints its script
   cat <<SCRIPT
 #!/bin/bash
 note=$BOARD/$1.\$LVS_SERVER
@@ -28,17 +31,18 @@ for host in d1 d2 r1 r2 r3; do
 done
 sed -e 's/^type = "http"/type = "script"\nscript = "check-web"\nargs = ["--depth", "two words"]/' -e '/^path = /d' -e '/^status = /d' "$(dirname "$0")/../cluster.toml" >"$SCRATCH/cluster.toml"
 
-# Users that will not do.
+# Unacceptable users.
 for user in root nobody-knows; do
   on r3 sed -i "s/^user = .*/user = \"$user\"/" /etc/lvs-agent/agent.toml
   refused "[scripts] user = $user" 'user.*useradd --system' on r3 lvs-agent run
 done
 on r3 sed -i 's/^user = .*/user = "lvs-check"/' /etc/lvs-agent/agent.toml
 form-cluster "$SCRATCH/cluster.toml" || give_up "no cluster"
-expect "the cluster serves, as scripts say" wait_until 20 serves
+expect "the cluster serves with script checks" wait_until 20 serves
 traffic 300
 
-# Rights. 10, 12 and 13 are the agent's capabilities; 5, 6 and 7 KILL, SETGID and SETUID.
+# Capabilities. The agent has bits 10, 12 and 13; the runner has 5, 6 and 7 (KILL, SETGID and
+# SETUID).
 rights() { sed -n 's/^\(CapEff\|CapPrm\|CapBnd\|NoNewPrivs\):\t//p' "$1" | tr '\n' ' '; }
 pid() { agent-pids "$1" | awk -v which="$2" '$1 == which { print $2; exit }'; }
 for host in d1 r1; do
@@ -63,19 +67,19 @@ votes() { vote "$@" | grep -qE -- "$3"; }
 is_out() { wait-pool "$1" d1 d2 --out --within 10; }
 is_in() { wait-pool "$1" d1 d2 --within 40; }
 
-# A script that fails, its server serving all the while.
+# The script fails although the server keeps serving.
 echo fail >$BOARD/r1
 expect "r1 is isolated when its script fails" is_out r1
 sleep 1
 said on d2 lvs-agent status
-expect "status says the script's first line" grep -q 'exit 2: replica is 40 s behind' "$SCRATCH/said"
+expect "status shows the script's first line" grep -q 'exit 2: replica is 40 s behind' "$SCRATCH/said"
 expect "status shows the check" grep -q 'script check-web --depth <redacted> every 1s' "$SCRATCH/said"
 rm $BOARD/r1
 expect "r1 is back when it passes" is_in r1
 said on d1 lvs-agent check "$SCRATCH/cluster.toml" r1
-expect "the command check has it run, too" grep -qE '^http/r1 .* passed .* exit 0' "$SCRATCH/said"
+expect "lvs-agent check runs it too" grep -qE '^http/r1 .* passed .* exit 0' "$SCRATCH/said"
 
-# A script that tells weights: the middle one of those that the observers tell, on both directors.
+# A script that sets weights. Both directors use the median of the checkers' values.
 weight() { on "$1" ipvsadm -Ln | awk -v server="$(address "$2"):80" '$1 == "->" && $2 == server { print $4 }'; }
 weighs() { [ "$(weight "$1" "$2")" = "$3" ]; }
 sed 's/^script = .*/&\ndynamic_weight = true/' "$SCRATCH/cluster.toml" >"$SCRATCH/weights.toml"
@@ -88,18 +92,18 @@ said on r2 lvs-agent explain r1
 expect "any node explains it" grep -qE 'weight +10 by its check, 1 in the cluster file' "$SCRATCH/said"
 echo 52 >$BOARD/r1.d1
 sleep 3
-expect "one observer that differs changes nothing" both weighs r1 10
-expect "it is heard" votes r1 d1 '^up weight 50'
+expect "one checker that differs changes nothing" both weighs r1 10
+expect "it is reachable" votes r1 d1 '^up weight 50'
 restart() { stop-agent d2 && start-agent d2; }
 expect "d2's agent is restarted" restart
-expect "it has the weight that the check tells" weighs d2 r1 10
+expect "it has the script's weight" weighs d2 r1 10
 expect "and again when it is up" wait_until 10 votes r1 d2 '^up weight 10'
 expect "still" both weighs r1 10
 rm $BOARD/r1.d1
 for n in 1 2 3; do echo 2 >$BOARD/r$n; done
-# Which one that is depends on whose observers ask last: it is the last one that still has traffic.
+# The last server with traffic stays. Which one that is depends on the order of the probes.
 one_is_left() { [ "$(for n in 1 2 3; do weight "$1" r$n; done | sort | tr '\n' ' ')" = "0 0 1 " ]; }
-expect "where all are to get nothing, the floor of one stays in" wait_until 10 both one_is_left
+expect "with all weights at 0, one server stays in rotation" wait_until 10 both one_is_left
 echo 1 >$BOARD/r1
 in_no_table() { [ -z "$(weight "$1" r1)" ]; }
 expect "a code of 1 is down" wait_until 10 both in_no_table
@@ -112,7 +116,7 @@ expect "all are in without weights of the check" wait_until 10 both sends_to_all
 echo hang >$BOARD/r2
 expect "r2 is isolated when its script hangs" is_out r2
 sleep 1
-expect "its timeout and what it wrote are the reason" votes r2 d1 '^down timeout after 500 ms: waits for an answer$'
+expect "the reason has the timeout and the script's output" votes r2 d1 '^down timeout after 500 ms: waits for an answer$'
 rm $BOARD/r2
 expect "r2 is back when it passes" is_in r2
 sleep 1
@@ -120,7 +124,7 @@ alive() { local child && for child in $(cat "$@"); do if [ -d "/proc/$child" ]; 
 figure scripts_that_hung "$(cat $BOARD/hangs.* | wc -l)"
 expect_eq "children of scripts that hung, alive" "$(alive $BOARD/hangs.*)" 0
 
-# Another worker goes on with the same runner.
+# A new worker uses the same runner.
 runner=$(pid d1 runner)
 worker=$(pid d1 worker)
 kill -9 "$worker"
@@ -130,13 +134,13 @@ expect "it has scripts run" wait_until 20 votes r3 d1 '^up exit 0'
 expect_eq "d1's runner" "$(pid d1 runner)" "$runner"
 echo fail >$BOARD/r3
 expect "r3 is isolated" is_out r3
-expect "d1 says why" wait_until 5 votes r3 d1 '^down exit 2: replica'
+expect "d1 reports why" wait_until 5 votes r3 d1 '^down exit 2: replica'
 rm $BOARD/r3
 expect "r3 is back" is_in r3
 
-# One node cannot ask: it has no vote and says why, the others decide.
+# A checker that cannot run the script abstains and reports why. The others decide.
 decided_without_d2() { # NAME REASON
-  expect "d2 says that its script is $1" wait_until 10 votes r1 d2 "^unable .*/etc/lvs-agent/checks/check-web.*$2"
+  expect "d2 reports that its script is $1" wait_until 10 votes r1 d2 "^unable .*/etc/lvs-agent/checks/check-web.*$2"
   expect "r1 stays in" sends_to d2 r1
   echo fail >$BOARD/r1
   expect "the others isolate r1" is_out r1
@@ -148,45 +152,45 @@ decided_without_d2 "not safe" 'can be written by others than root: chmod go-w'
 on d2 sh -c 'chmod g-w /etc/lvs-agent/checks/check-web && mv /etc/lvs-agent/checks/check-web /etc/lvs-agent/checks/elsewhere'
 decided_without_d2 "missing" 'is on this node: put the script there|put the script there'
 said on d1 lvs-agent status
-expect "status says which node cannot ask" grep -qE 'd2 cannot ask for [0-9a-z ]+: there is no /etc/lvs-agent/checks/check-web' "$SCRATCH/said"
-# The same of all others: the only one that can ask decides.
+expect "status names the checker that cannot run it" grep -qE 'd2 cannot ask for [0-9a-z ]+: there is no /etc/lvs-agent/checks/check-web' "$SCRATCH/said"
+# If only one checker can run it, that one decides.
 for host in r1 r3; do on $host mv /etc/lvs-agent/checks/check-web /etc/lvs-agent/checks/elsewhere; done
 only_d1_asks() { votes r2 d1 '^up ' && votes r2 d2 '^unable ' && votes r2 r1 '^unable ' && votes r2 r3 '^unable '; }
-expect "of r2's observers only d1 can ask" wait_until 10 only_d1_asks
+expect "only d1 can check r2" wait_until 10 only_d1_asks
 said on d1 lvs-agent explain r2
-expect "explain says that the others decide" grep -q 'd2: cannot be asked from there .*the others decide without it' "$SCRATCH/said"
+expect "explain reports that the others decide" grep -q 'd2: cannot be asked from there .*the others decide without it' "$SCRATCH/said"
 echo fail >$BOARD/r2
 expect "d1 alone isolates r2" is_out r2
 rm $BOARD/r2
 expect "d1 alone takes r2 back" is_in r2
 for host in d2 r1 r3; do on $host mv /etc/lvs-agent/checks/elsewhere /etc/lvs-agent/checks/check-web; done
-expect "d2 asks again" wait_until 10 votes r1 d2 '^up exit 0'
+expect "d2 checks again" wait_until 10 votes r1 d2 '^up exit 0'
 
-# A runner that dies is not replaced, and takes nothing with it.
+# A dead runner is not restarted, and nothing else is affected.
 mark
 kill -9 "$(pid d2 runner)"
-expect "d2 says that its runner is gone" wait_until 10 votes r1 d2 '^unable the script runner is gone: restart the agent'
+expect "d2 reports that its runner is gone" wait_until 10 votes r1 d2 '^unable the script runner is gone: restart the agent'
 sleep 3
 log=$LVS_LAB_LOG/d2.agent.log
 expect_eq "errors logged of it" "$(tail -n +$((${MARK[$log]} + 1)) "$log" | grep -c 'the script runner is gone, no script check is run here')" 1
 expect "all servers stay in" both sends_to_all
 undisturbed
 
-# A director that runs no scripts at all is named before rules that want them are applied, and after.
+# `plan` and `apply` warn about a director that has scripts turned off.
 on d2 sed -i '/^\[scripts\]/,$d' /etc/lvs-agent/agent.toml
 expect "d2's agent is restarted without [scripts]" restart
-expect "d2 says so" wait_until 10 votes r1 d2 '^unable script checks are off on this node'
-expect "d1 hears it" wait_until 10 hears d1 d2
+expect "d2 reports that scripts are off" wait_until 10 votes r1 d2 '^unable script checks are off on this node'
+expect "d2 is reachable from d1" wait_until 10 hears d1 d2
 for command in plan apply; do
   said on d1 lvs-agent $command "$SCRATCH/weights.toml"
-  expect "$command warns which observer cannot ask" grep -q 'warning: service http: d2 cannot run its script, and the other observers decide without' "$SCRATCH/said"
+  expect "$command warns about the checker that cannot run it" grep -q 'warning: service http: d2 cannot run its script, and the other observers decide without' "$SCRATCH/said"
 done
 
-# What the guard's end leaves: nothing, neither runner nor scripts.
+# When the guard exits, the runner and its scripts exit too.
 echo hang >$BOARD/r1
 sleep 2
 runner=$(pid d1 runner)
 expect "d1's agent stops" stop-agent d1
 gone() { ! [ -d "/proc/$runner" ] && [ "$(alive $BOARD/hangs.d1)" = 0 ]; }
-expect "its runner is gone, and what that ran" wait_until 5 gone
+expect "its runner and scripts have exited" wait_until 5 gone
 expect "no agent panicked" no_panic

@@ -1,10 +1,12 @@
 #!/bin/bash
-# The kernel's own test of IPVS (tools/testing/selftests/net/netfilter/ipvs.sh), with `lvs-agent apply` in ipvsadm's place: a client sends 32 bytes by direct routing, address translation and tunnel.
+# The kernel's IPVS selftest (tools/testing/selftests/net/netfilter/ipvs.sh) with `lvs-agent apply`
+# in place of ipvsadm: a client sends 32 bytes by direct routing, NAT and tunnel.
 # lab: --cluster none
 . "$(dirname "$0")/lib.sh"
 
-# As there: the client is on one network with the director and the real server; these two have another one between them, by which the director forwards. The VIP is
-# in neither, and the client's way to it leads over the director. Here director and real server are members, by the network between them.
+# The selftest's topology: client, director and real server share one network, and the director
+# forwards over a second one to the server. The VIP is in neither, and the client routes it through
+# the director. The agents use the second network.
 TEST_VIP=207.175.44.110 DIRECTOR=172.16.0.1 SERVER=172.16.0.2 WAY_BACK=172.16.0.100 PORT=8080
 ip link add eth1 netns d1 type veth peer name eth1 netns r1 || give_up "no link between director and real server"
 ip -n d1 link set eth1 up && ip -n d1 addr add $DIRECTOR/24 dev eth1
@@ -19,11 +21,12 @@ said on r1 lvs-agent join $DIRECTOR --token "$(token d1)" || give_up "r1 does no
 start web on r1 web r1 $PORT
 
 head -c 32 /dev/urandom >"$SCRATCH/sent"
-# They arrive, and come back as they were sent.
+# True if the bytes are echoed unchanged.
 arrives() { on c timeout 2 bash -c 'exec 3<>"/dev/tcp/$1/$2" && cat "$3" >&3 && head -c 32 <&3 | cmp -s - "$3"' - $TEST_VIP $PORT "$SCRATCH/sent" 2>/dev/null; }
 forwards() { [ "$(on d1 ipvsadm -Ln | awk -v server=$SERVER:$PORT '$1 == "->" && $2 == server && $4 > 0 { print $3 }')" = "$1" ]; }
 PASSED=0
-# by NAME METHOD [ADDRESS]: the service forwarded so, in the kernel's words METHOD; ADDRESS is one more of the VIP group.
+# by NAME METHOD [ADDRESS]: tests the forwarding method NAME, which ipvsadm calls METHOD. ADDRESS is
+# an extra address for the VIP group.
 by() {
   {
     printf '[[vip]]\nname = "test"\ninterface = "eth0"\naddresses = ["%s"%s]\n' $TEST_VIP "${3:+, \"$3\"}"
@@ -36,7 +39,7 @@ by() {
   figure "ip_forward_$1" "$(on d1 sysctl -n net.ipv4.ip_forward)"
 }
 by dr Route
-# There the server has no way to the client but by the director.
+# In the selftest, the server reaches the client only through the director.
 ip -n r1 link set eth0 down
 by nat Masq "$WAY_BACK dev eth1"
 ip -n r1 link set eth0 up

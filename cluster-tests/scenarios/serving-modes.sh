@@ -1,16 +1,19 @@
 #!/bin/bash
-# A real server goes on in each mode when its agent is stopped, sysctls are loaded anew, its VIP is flushed, its link fails for a moment and an interface appears late; and `leave` gives back the machine as it was, compared as a whole. It serves with what its kernel has loaded when the modules are gone from the disk, and `plan` names them.
-# lab: --cluster none --timeout 900 -- five ways of forwarding, five disturbances of each
+# With each forwarding method, a real server keeps serving through an agent stop, a sysctl reload, a
+# flushed VIP, a link flap and a new interface. `leave` restores its whole network state. When
+# module files are missing, it serves with the loaded modules and `plan` names them.
+# lab: --cluster none --timeout 900 -- five forwarding methods with five disturbances each
 . "$(dirname "$0")/lib.sh"
 
 V6=2001:db8::100
 for host in c d1 d2 r2; do has_v6 $host; done
-# Where these are modules of the kernel, their devices are there from the first use on.
+# Load the tunnel modules first, because loading one creates its devices.
 for module in ipip sit ip6_tunnel ip_gre ip6_gre fou; do modprobe -q $module; done
-# Settings of a device by IPv6 are there from its first use on.
+# A device gets its IPv6 sysctls when it is first brought up.
 for device in tunl0 sit0 ip6tnl0 gre0 ip6gre0; do on r2 sh -c "ip link set $device up && ip link set $device down" 2>/dev/null; done
 
-# Addresses, links, rules, routes and settings of a machine, but for what the kernel counts down or has set up at a device's first use.
+# Prints addresses, links, rules, routes and sysctls, without lifetimes and the qdiscs that the
+# kernel creates on first use.
 machine() {
   on "$1" sh -c '
     ip -o addr | sed "s/ valid_lft.*//"
@@ -20,7 +23,8 @@ machine() {
     nft list ruleset 2>/dev/null
     find /proc/sys/net/ipv4/conf /proc/sys/net/ipv6/conf /proc/sys/net/ipv4/ip_forward -type f -exec grep -H . {} + 2>/dev/null' | sort
 }
-# What `sysctl --system` sets on r2: the values of a machine that is no real server, and nothing of what this machine's own files say.
+# Make `sysctl --system` on r2 apply the values of an ordinary machine, and ignore the host's own
+# files.
 mkdir "$SCRATCH/sysctl.d"
 cat >"$SCRATCH/sysctl.d/machine.conf" <<'SETTINGS'
 net.ipv4.conf.all.arp_ignore = 0
@@ -40,7 +44,7 @@ form-cluster --hosts d1,d2,r1,r3 "$SCRATCH/vip.toml" || give_up "no cluster"
 start-agent r2
 wait_until 10 answers r2 || give_up "the agent of r2 does not answer"
 
-# file KEYS [FAMILY]: r2 alone serves both VIPs, by addresses of both families unless one is named.
+# file KEYS [FAMILY]: r2 is the only server of both VIPs, in both families unless FAMILY is given.
 file() {
   printf '[[vip]]\nname = "web"\naddresses = ["%s", "%s"]\ninterface = "eth0"\n' "$VIP" $V6
   printf '[[service]]\nname = "http"\nvip = "web"\nport = 80\nscheduler = "rr"\n%b\n' "$1"
@@ -49,7 +53,7 @@ file() {
 }
 answered() { for _ in 1 2 3; do on c curl -sf -m 0.3 -o /dev/null "http://$VIP/" && on c curl -sf -m 0.3 -o /dev/null "http://[$V6]/" || return; done; }
 in_service() { [ "$(status d1 '[.services[].servers[] | select(.state != "in")] | length')" = 0 ] && answered; }
-# goes_on NAME SECONDS: no request fails for so long.
+# goes_on NAME SECONDS: expects no failed request for SECONDS.
 goes_on() {
   start four on c probe http "http://$VIP/" --every 20 --for "$2"
   start six on c probe http "http://[$V6]/" --every 20 --for "$2"
@@ -58,13 +62,13 @@ goes_on() {
   join_line six
   expect_eq "$1: failed requests by IPv6" "$(value failed "$LINE")" 0
 }
-# comes_back NAME: after what may disturb for a moment.
+# comes_back NAME: allows a short interruption, then expects no failed request.
 comes_back() { expect "$1: it answers" wait_until 10 answered && figure "$1: back_ms" "$WAITED" && goes_on "$1" 1; }
 has_vips() { vip_on_lo r2 && on r2 ip -6 -o addr show dev lo | grep -q " $V6/128 "; }
 is_silent() { [ "$(on r2 sysctl -n net.ipv4.conf.{all,lo}.arp_{ignore,announce} | tr '\n' ' ')" = "1 2 1 2 " ]; }
 in_every_kernel() { [ "$(status d1 '.cluster.revision as $new | [.nodes[].revision == $new] | all')" = true ]; }
 is_back() { [ "$(status r2 .cluster.quorum)" = true ] && hears d1 r2; }
-# The kernel has looked for duplicates of its addresses.
+# True once duplicate address detection has finished.
 is_settled() { ! on r2 ip -6 addr | grep -q tentative; }
 as_before() { diff "$SCRATCH/before" <(machine r2) >"$SCRATCH/left"; }
 
@@ -86,7 +90,7 @@ serves_by() {
   expect "$1: the agent is back" wait_until 20 is_back
 
   on r2 sysctl -q --system
-  if [ $has_vip = yes ]; then expect "$1, sysctls loaded anew: r2 is silent about the VIP" wait_until 3 is_silent; fi
+  if [ $has_vip = yes ]; then expect "$1, sysctls loaded again: r2 does not answer ARP for the VIP" wait_until 3 is_silent; fi
   comes_back "$1, sysctls loaded anew"
 
   if [ $has_vip = yes ]; then
@@ -96,7 +100,7 @@ serves_by() {
     comes_back "$1, VIPs flushed"
   fi
 
-  # The kernel forgets the routes of a link that is down, and its addresses of IPv6.
+  # Setting a link down removes its routes and IPv6 addresses.
   on r2 ip link set eth0 down
   sleep 0.5
   on r2 ip link set eth0 up
@@ -112,21 +116,21 @@ serves_by() {
   comes_back "$1, a late interface"
   ip -n r2 link del late0
 
-  expect "$1: the cluster hears r2" wait_until 20 is_back
+  expect "$1: r2 is reachable" wait_until 20 is_back
   expect "$1: r2 leaves" said on r2 lvs-agent leave --yes
   wait_until 5 as_before
-  expect_eq "$1: what is left on r2" "$(cat "$SCRATCH/left")" ""
+  expect_eq "$1: leftovers on r2" "$(cat "$SCRATCH/left")" ""
 }
 serves_by dr 'forward = "dr"'
 serves_by ipip 'forward = "tun"'
 serves_by gre 'forward = "tun"\ntunnel = "gre"'
-# Not every kernel has UDP ports of IPv6 for GUE.
+# Not every kernel supports GUE over IPv6.
 gue_port() { on c ip -6 fou add port 6080 gue && on c ip -6 fou del port 6080; }
 if gue_port; then families=''; else families=4 && echo "not in this kernel: GUE over IPv6"; fi
 serves_by gue 'forward = "tun"\ntunnel = "gue"' "$families"
 serves_by nat 'forward = "nat"'
 
-# The kernel's package has none of its modules any more: a list without any is laid over the machine's own files. What is loaded stays.
+# Simulate a removed kernel package by overlaying an empty module list. Loaded modules stay.
 list=$SCRATCH/lib/modules/$(uname -r)
 mkdir -p "$list" && : >"$list/modules.dep"
 on r2 mount -t overlay overlay -o "lowerdir=$SCRATCH/lib:/usr/lib" /usr/lib || give_up "no list of modules on r2"

@@ -1,5 +1,6 @@
 #!/bin/bash
-# A file on a real server says that it is drained, stopped or wants less: both directors follow at once, no request fails, and the file's end puts it back.
+# A file on a real server drains it, stops it or lowers its weight. Both directors follow at once,
+# no request fails, and deleting the file restores the server.
 . "$(dirname "$0")/lib.sh"
 
 says() { on "$1" sh -c "echo '$3' >/run/lvs-agent/$2"; }
@@ -7,7 +8,7 @@ unsays() { on "$1" rm "/run/lvs-agent/$2"; }
 column() { on "$1" ipvsadm -Ln | awk -v server="$(address "$2"):80" '$1 == "->" && $2 == server { print $4 }'; }
 weighs() { [ "$(column "$1" "$2")" = "$3" ]; }
 told() { on d2 lvs-agent explain "$1" | grep -qE -- "$2"; }
-# follows NAME SERVER WEIGHT: both kernels have it at once.
+# follows NAME SERVER WEIGHT: expects this weight in both kernels within 500 ms.
 follows() {
   expect "$1: both directors follow" wait_until 5 both weighs "$2" "$3"
   expect_le "ms: $1" "$WAITED" 500
@@ -25,8 +26,8 @@ follows drain r1 0
 start drained on c probe http "http://$VIP/" --every 20 --for 2
 join_line drained
 expect_eq "requests to a drained server" "$(requests r1 "$LINE")" 0
-expect "explain tells who says so" wait_until 5 told r1 "r1 itself: up .*drained by /run/lvs-agent/serving"
-expect "and the weight" told r1 "0 by its own agent, 10 in the cluster file"
+expect "explain names the file" wait_until 5 told r1 "r1 itself: up .*drained by /run/lvs-agent/serving"
+expect "explain shows the weight" told r1 "0 by its own agent, 10 in the cluster file"
 on d1 lvs-agent status
 says r1 serving "weight 30%"
 follows "30%" r1 3
@@ -37,20 +38,20 @@ for n in 1 2 3 4 5 6; do
   join_line "echo$n"
   expect_eq "end of connection $n" "$(value end "$LINE")" alive
 done
-expect "the probe went on until here" end probe
+expect "the probe ran to the end" end probe
 join_line probe
-expect_eq "requests that failed" "$(value failed "$LINE")" 0
+expect_eq "failed requests" "$(value failed "$LINE")" 0
 
 says r2 serving.http stop
 follows stop r2 ""
-expect "explain tells of the stop" wait_until 5 told r2 "stopped by /run/lvs-agent/serving.http"
+expect "explain shows the stop" wait_until 5 told r2 "stopped by /run/lvs-agent/serving.http"
 unsays r2 serving.http
 expect "r2 is back" wait_until 20 both sends_to r2
 
 says r3 serving nonsense
-expect "what cannot be understood is told, and changes nothing" wait_until 5 told r3 "write drain, stop or weight 50%"
+expect "invalid content is reported" wait_until 5 told r3 "write drain, stop or weight 50%"
 expect "r3 is in" both weighs r3 10
 events() { on d2 lvs-agent events | grep -qE -- "$1"; }
-expect "events tell of the drain" events 'http/r1: r1 itself: drained by'
-expect "and of its end" events 'http/r1: r1 itself: back in service'
+expect "there is an event for the drain" events 'http/r1: r1 itself: drained by'
+expect "there is an event for its end" events 'http/r1: r1 itself: back in service'
 no_panic

@@ -1,5 +1,7 @@
 #!/bin/bash
-# A server that comes back gets a small share of new connections at first and its whole one after `slow_start`, on both directors; a take-over of the VIP gives nobody less, and a restart of an agent nobody more.
+# A recovered server starts with a small share of new connections and reaches its full weight after
+# `slow_start`, on both directors. A failover lowers no weight, and an agent restart does not skip
+# the ramp.
 . "$(dirname "$0")/lib.sh"
 
 expect "the cluster serves" wait_until 20 serves
@@ -7,14 +9,15 @@ sed 's/^scheduler = .*/&\nslow_start = "20s"/' "$LVS_LAB_CLUSTER" >"$SCRATCH/slo
 said on d1 lvs-agent plan "$SCRATCH/slow.toml"
 expect "plan shows the slow start" grep -q "slow start over 20s" "$SCRATCH/said"
 said on d1 lvs-agent apply "$SCRATCH/slow.toml"
-# weight DIRECTOR SERVER: in IPVS, where those of this service are ten times the file's; weights DIRECTOR WEIGHTS: of r1, r2 and r3.
+# weight DIRECTOR SERVER: its IPVS weight, which slow start scales to ten times the configured one.
+# weights DIRECTOR WEIGHTS: compares those of r1, r2 and r3.
 weight() { on "$1" ipvsadm -Ln | awk -v server="$(address "$2"):80" '$1 == "->" && $2 == server { print $4 }'; }
 weights() { [ "$(weight "$1" r1) $(weight "$1" r2) $(weight "$1" r3)" = "$2" ]; }
-expect "a service that gets the key gives all their whole weights" wait_until 3 both weights "10 10 10"
+expect "enabling slow_start leaves all servers at full weight" wait_until 3 both weights "10 10 10"
 
 crash-web r1
 expect "r1 is out" wait_until 10 both weights " 10 10"
-# Every weight that the director without the VIP has for r1, each once, in its order.
+# Records each distinct weight of r1 on the standby, in order.
 standby=$(other "$(holder)")
 risen() {
   local now before=""
@@ -27,18 +30,18 @@ risen() {
 }
 start-web r1
 expect "r1 is back" wait_until 10 sends_to d1 r1
-# The agent of a host knows the rules, and its kernel has them.
+# True once the host's kernel has the current revision.
 is_ready() { [ "$(status "$1" "(.nodes[] | select(.name == \"$1\") | .revision) == .cluster.revision")" = true ]; }
 now_ms BEGUN
 start risen risen
 start probe on c probe http "http://$VIP/" --every 10 --for 4
 expect_eq "its weight on d2 at first" "$(weight d2 r1)" 1
 said on d1 lvs-agent explain r1
-expect "explain says so" grep -qE 'weight +1, slow start: 10% of its weight for now' "$SCRATCH/said"
+expect "explain reports it" grep -qE 'weight +1, slow start: 10% of its weight for now' "$SCRATCH/said"
 said on d1 lvs-agent status
-expect "status says so" grep -qE 'slow start: [12]0% of its weight' "$SCRATCH/said"
+expect "status reports it" grep -qE 'slow start: [12]0% of its weight' "$SCRATCH/said"
 join_line probe
-expect_eq "requests that failed" "$(value failed "$LINE")" 0
+expect_eq "failed requests" "$(value failed "$LINE")" 0
 expect_le "requests to r1 of 400 at first" "$(requests r1 "$LINE")" 80
 expect_ge "requests to r1 of 400 at first" "$(requests r1 "$LINE")" 5
 
@@ -49,12 +52,12 @@ expect_ge "the standby's weight of r1 by then" "$rising" 4
 stop-agent "$former"
 expect "$next takes the VIP over" wait_until 5 holds "$next"
 expect "and gives r1 no less, and the others all" weights "$next" "$(weight "$next" r1) 10 10"
-expect_ge "the weight of r1 after the take-over" "$(weight "$next" r1)" "$rising"
+expect_ge "the weight of r1 after the takeover" "$(weight "$next" r1)" "$rising"
 stopped_at=$(weight "$former" r1)
 start-agent "$former"
-expect "$former's agent has the rules again" wait_until 10 is_ready "$former"
+expect "$former has applied the configuration again" wait_until 10 is_ready "$former"
 expect_ge "the weight of r1 on $former after its restart" "$(weight "$former" r1)" "$stopped_at"
-expect_le "the same" "$(weight "$former" r1)" $((stopped_at + 2))
+expect_le "the weight of r1 on $former after its restart" "$(weight "$former" r1)" $((stopped_at + 2))
 expect "its whole weight comes at last" wait_until 20 weights "$next" "10 10 10"
 now_ms NOW
 expect_ge rise_ms $((NOW - BEGUN)) 18000

@@ -1,5 +1,6 @@
 #!/bin/bash
-# Where no packet is longer than 1280 bytes and fragments are dropped, a rebooted director knows all of 301 services before it holds the VIP.
+# With an MTU of 1280 and fragments dropped, a rebooted director learns all 301 services before it
+# holds the VIP.
 # lab: --cluster none --timeout 600 -- 301 services are programmed, checked and gossiped by five agents
 . "$(dirname "$0")/lib.sh"
 
@@ -13,19 +14,19 @@ SERVICES=300
   done
 } >"$SCRATCH/many.toml"
 
-# narrow HOST: nothing longer leaves it, and the switch drops what it sends in fragments.
+# narrow HOST: sets its MTU to 1280, and makes the switch drop its fragments.
 narrow() {
   on "$1" ip link set eth0 mtu 1280
-  # The switch's port has a clsact queue from the start.
+  # The switch port already has a clsact qdisc.
   tc filter add dev "$1-0" ingress protocol ip flower ip_flags frag action drop
 }
 for host in c d1 d2 r1 r2 r3; do narrow $host || give_up "$host cannot be made narrow"; done
-# How many servers, of all services, a director's kernel sends to.
+# Counts the servers in rotation on a director, over all services.
 servers() { on "$1" ipvsadm -Ln | awk '$1 == "->" && $2 ~ /^10/ && $4 > 0' | wc -l; }
 knows_all() { [ "$(servers "$1")" = $(((SERVICES + 1) * 3)) ]; }
 
 form-cluster "$SCRATCH/many.toml" || give_up "no cluster: d1 sends to $(servers d1) servers, d2 to $(servers d2)"
-expect "both directors send to every server of every service" wait_until 60 both knows_all
+expect "both directors have all servers in rotation of every service" wait_until 60 both knows_all
 figure knows_all_ms "$WAITED"
 
 director=$(holder)
@@ -34,10 +35,10 @@ power-off "$director"
 expect "$partner holds the VIP" wait_until 10 holds "$partner"
 start capture capture "$SCRATCH/lan.pcap" --for 60
 power-on "$director" && narrow "$director"
-expect "$director, rebooted, sends to every server of every service" wait_until 40 knows_all "$director"
+expect "$director, rebooted, has all servers in rotation of every service" wait_until 40 knows_all "$director"
 figure knows_all_again_ms "$WAITED"
 
-# Now it takes the VIP: its partner loses power.
+# Power off the other director, so that the rebooted one takes the VIP.
 start probe on c probe http "http://$VIP/" --every 50 --for 10 --log "$LVS_LAB_LOG/probe.log"
 sleep 2
 power-off "$partner"

@@ -1,5 +1,6 @@
 #!/bin/bash
-# A router that keeps ARP entries for hours and has missed a VIP's move sends to the new holder within seconds of its return; one with a fixed entry for another machine is named in status.
+# A router that caches ARP for hours and missed a failover reaches the new holder within seconds of
+# reconnecting. A router with a wrong static entry is named in status.
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/router.sh"
 
@@ -7,14 +8,15 @@ expect "the cluster serves at first" wait_until 20 serves
 router_begins
 ip netns exec gw sysctl -qw net.ipv4.neigh.eth0.base_reachable_time_ms=14400000
 reaches() { ip netns exec far curl -sf -m 0.3 -o /dev/null "http://$VIP/"; }
-expect "a client behind the router reaches the vip" wait_until 5 reaches
+expect "a client behind the router reaches the VIP" wait_until 5 reaches
 former=$(holder) other=$(other "$(holder)")
 expect "the router sends to the holder" router_knows
 
-# The router's cable fails at the switch, while the VIP moves and is announced for three seconds. The next announcement by itself comes 45 s later.
+# Disconnect the router during the failover and its three seconds of announcements. The next
+# periodic announcement is 45 s later.
 ip link set gw-0 nomaster
 power-off "$former"
-expect "$other takes the vip" wait_until 3 holds "$other"
+expect "$other takes the VIP" wait_until 3 holds "$other"
 sleep 5
 expect "the router has missed it" not router_knows
 mark
@@ -23,25 +25,25 @@ wait_until 40 reaches
 expect_le reached_after_ms "$WAITED" 6000
 expect "the router sends to the new holder" router_knows
 
-# The VIP moves back, and the router has an entry that no announcement changes.
+# Move the VIP back, with a permanent ARP entry on the router.
 power-on "$former"
 expect "the cluster serves again" wait_until 20 serves
 routes_to_router
 could() { [ "$(status "$other" '.vips[0].could_hold | join(" ")')" = "$former" ]; }
-expect "$former could take the vip" wait_until 20 could
+expect "$former could take the VIP" wait_until 20 could
 ip -n gw neigh replace "$VIP" lladdr 02:00:0a:00:00:42 nud permanent dev eth0
 mark
 stop-agent "$other"
-expect "$former takes the vip" wait_until 3 holds "$former"
+expect "$former takes the VIP" wait_until 3 holds "$former"
 names_gateway() { problem "$1" "gateway 10.0.0.1 answers $former, but not $VIP of VIP group web"; }
 wait_until 20 names_gateway r1
 expect_le named_after_ms "$WAITED" 6000
 expect "the holder's log names the gateway" wait_until 1 logged "a gateway looks for the vip elsewhere.*10.0.0.1" "$former"
-expect "the holder has announced the vip again" logged "announcing vips again for neighbours that look elsewhere" "$former"
+expect "the holder has announced the VIP again" logged "announcing vips again for neighbours that look elsewhere" "$former"
 
-# Now it is one like others, for another machine still. The next announcement by itself comes 40 s later.
+# Make the wrong entry dynamic. The next periodic announcement is 40 s later.
 ip -n gw neigh replace "$VIP" lladdr 02:00:0a:00:00:42 nud reachable dev eth0
 wait_until 20 reaches
 expect_le corrected_after_ms "$WAITED" 6000
 expect "it is named no more" wait_until 6 not names_gateway r1
-expect "nobody panicked" no_panic
+expect "no agent panicked" no_panic

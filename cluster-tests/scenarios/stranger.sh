@@ -1,5 +1,7 @@
 #!/bin/bash
-# A machine that is no member and has the VIP, too, is named in status and in the holder's log within seconds, and gone from status after it has left; clients find the holder again at once. Of a VIP of IPv6 it is named likewise, and plan warns of a new one that it has.
+# A non-member that also has the VIP is named in status and in the holder's log within seconds, and
+# cleared when it leaves. Clients then find the holder at once. The same holds for IPv6, and `plan`
+# warns about a new VIP that is already in use.
 . "$(dirname "$0")/lib.sh"
 
 expect "the cluster serves at first" wait_until 20 serves
@@ -7,18 +9,18 @@ director=$(holder)
 MAC=02:00:0a:00:00:42 V6=2001:db8::100
 for host in d1 d2 r1 r2 r3; do has_v6 $host; done
 (cat "$LVS_LAB_CLUSTER" && printf '\n[[vip]]\nname = "six"\naddresses = ["%s"]\ninterface = "eth0"\n' $V6) >"$SCRATCH/six.toml"
-expect "a VIP of IPv6 is applied, too" said on d1 lvs-agent apply "$SCRATCH/six.toml"
+expect "an IPv6 VIP is applied too" said on d1 lvs-agent apply "$SCRATCH/six.toml"
 answered="$VIP of VIP group web, which $director holds, is also answered by $MAC, which is no member's .seen by "
-# names HOST: its status names the stranger, and who has seen it.
+# names HOST: true if its status names the non-member's MAC and the node that saw it.
 names() { problem "$1" "${answered}[a-z0-9]+"; }
 all_name() { local host && for host in d1 d2 r1 r2 r3; do names $host || return; done; }
 names_v6() { problem "$1" "$V6 of VIP group six, which d[12] holds, is also answered by $MAC, which is no member's .seen by [a-z0-9]+"; }
 none_names() { local host && for host in d1 d2 r1 r2 r3; do not names $host || return; done; }
-# The client looks for the VIP there.
+# True if the client's ARP entry for the VIP has this MAC.
 knows_mac() { on c ip neigh show "$VIP" | grep -qF "$1"; }
 sleep 3
-expect "nobody is named while the holder alone answers" none_names
-expect_eq "what is said of the VIP of IPv6" "$(status r1 '.problems[]' | grep -F $V6)" ""
+expect "no conflict is reported while only the holder answers" none_names
+expect_eq "problems of the IPv6 VIP" "$(status r1 '.problems[]' | grep -F $V6)" ""
 
 mark
 ip netns add stranger
@@ -28,14 +30,14 @@ wait_until 30 names d1
 expect_le named_after_ms "$WAITED" 13000
 expect "every node's status names it" wait_until 3 all_name
 expect "the holder's log names it" wait_until 1 logged "a machine that is no member answers for the vip.*$MAC" "$director"
-expect "the holder has the vip announced again" wait_until 1 logged "announcing vips again for neighbours that look elsewhere" "$director"
+expect "the holder has the VIP announced again" wait_until 1 logged "announcing vips again for neighbours that look elsewhere" "$director"
 sleep 20
 times=$(tail -n +$((MARK[$LVS_LAB_LOG/$director.agent.log] + 1)) "$LVS_LAB_LOG/$director.agent.log" | grep -c "announcing vips again")
 expect_le announced_again "$times" 6
 expect "it is still named" all_name
-expect "the vip has not moved" holds "$director"
+expect "the VIP has not moved" holds "$director"
 
-# Now it has the VIP of IPv6, too, and an address that is to become one.
+# The non-member also takes the IPv6 VIP, and an address that is about to become a VIP.
 ip netns exec stranger sysctl -qw net.ipv6.conf.eth0.disable_ipv6=0
 ip -n stranger addr add $V6/128 dev eth0 nodad && ip -n stranger addr add 2001:db8::66/128 dev eth0 nodad
 wait_until 30 names_v6 r1
@@ -47,12 +49,12 @@ expect "it warns of the one that is in use" warned "2001:db8::66 is in use: $MAC
 expect "and of the one that is in no network of its interface" warned "2001:db8:1::1 is on eth0, which on d[12] is in 2001:db8::/64:"
 expect_eq "warnings about new VIPs" "$(grep -c "warning: vip new: " "$SCRATCH/said")" 2
 
-# The client has learnt the wrong one when the stranger goes.
+# The client has the wrong MAC cached when the non-member leaves.
 on c ip neigh replace "$VIP" lladdr $MAC nud reachable dev eth0
 ip link del stranger-0
 wait_until 20 none_names
 expect_le gone_after_ms "$WAITED" 6000
-expect "nor is it named for the VIP of IPv6" wait_until 6 not names_v6 r1
-expect "the log says that all agree again" wait_until 1 logged "neighbours agree again on who holds the vip" "$director"
-expect "the client looks for the vip at its holder" wait_until 1 knows_mac "$(on "$director" cat /sys/class/net/eth0/address)"
-expect "nobody panicked" no_panic
+expect "nor is it named for the IPv6 VIP" wait_until 6 not names_v6 r1
+expect "the log reports that all agree again" wait_until 1 logged "neighbours agree again on who holds the vip" "$director"
+expect "the client has the holder's MAC" wait_until 1 knows_mac "$(on "$director" cat /sys/class/net/eth0/address)"
+expect "no agent panicked" no_panic

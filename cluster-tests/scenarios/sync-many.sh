@@ -1,21 +1,25 @@
 #!/bin/bash
-# With [ipvs.sync] thousands of open connections live on while a director loses its power, comes back, takes the VIP back by itself and hands it over, again and again: none is reset, and the director knows all of them when it takes the VIP. A connection that carries packets all the time stands still no longer than one that is alone.
-# lab: --rarely --figures --cluster none --memory 6144 --timeout 3600 -- thousands of connections stay open for a minute; in the long form ten thousand through twenty returns (a hundred with TIMES=100), and a hundred thousand through one
+# With [ipvs.sync], thousands of connections survive repeated rounds of power loss, preemption and
+# switchover. None is reset, the returning director has all of them before it takes the VIP, and a
+# busy connection stalls no longer than it would alone.
+# lab: --rarely --figures --cluster none --memory 6144 --timeout 3600 -- thousands of connections stay open for a minute; the long form has 10,000 for twenty rounds (TIMES=100 for more) and 100,000 for one
 . "$(dirname "$0")/lib.sh"
 TIMES=${TIMES:-$(in_short 1 20)}
 . "$(dirname "$0")/lib/phases.sh"
 . "$(dirname "$0")/lib/sync.sh"
 
-# known DIRECTOR: how many connections its kernel has.
+# known DIRECTOR: sums the per-server connection counters.
 known() { on "$1" ipvsadm -Ln | awk '$1 == "->" && $4 ~ /^[0-9]+$/ { count += $5 + $6 } END { print count + 0 }'; }
 knows() { [ "$(known "$1")" -ge "$2" ]; }
-# listed DIRECTOR: the same by its list of them. One that it hears of before it has the server is in no server's number until the next word on it, and is forwarded all the same.
-# The kernel gives the list out page by page, and sometimes leaves out one where the table changes meanwhile: so it is read three times, for which virtual time stands still.
+# listed DIRECTOR: counts the connection table instead. A connection synced before its server exists
+# is forwarded, but not counted for the server until the next sync message. The kernel may skip an
+# entry if the table changes between pages, so take the maximum of three reads; virtual time stands
+# still meanwhile.
 listed() { for _ in 1 2 3; do on "$1" grep -c ESTABLISHED /proc/net/ip_vs_conn; done | sort -n | tail -n 1; }
-# has_vip DIRECTOR: another one may still have it, too, and forward to this one.
+# has_vip DIRECTOR: true even if the other director still has the VIP too and forwards to this one.
 has_vip() { holder | grep -qx "$1"; }
 
-# stall_of NAME: keeps for how long the live connection has stood still at most since the last time.
+# stall_of NAME: records the live connection's longest stall since the previous call.
 stall_of() {
   local lines
   lines=$(wc -l <"$SCRATCH/live.log")
@@ -24,7 +28,8 @@ stall_of() {
   SEEN=$lines
 }
 
-# returns CONNECTIONS COUNT: so often d1 loses its power, comes back and takes the VIP back by itself. Then it hands the VIP over, and is given it again.
+# returns CONNECTIONS COUNT: in each of COUNT rounds, d1 loses power, returns and preempts. Then the
+# VIP is switched over to d2 and back.
 returns() {
   local n director found lacking=0
   for ((n = 1; n <= $2; n++)); do
@@ -59,18 +64,18 @@ returns() {
   expect_eq "returns of d1 to the VIP without some of $1 connections" $lacking 0
 }
 
-# How often each of many connections speaks, in seconds.
+# Seconds between messages on each of the many connections.
 EVERY=$(in_short 6 30)
-# crowd CONNECTIONS COUNT [OPTION…]: so many connections outlive so many returns.
+# crowd CONNECTIONS COUNT [OPTION…]: expects CONNECTIONS connections to survive COUNT rounds.
 crowd() {
   start live on c probe tcp "$VIP:80" --every 5 --for 7000 --log "$SCRATCH/live.log"
   start crowd on c probe tcp "$VIP:80" --connections "$1" --every "${EVERY}000" --for 7000 --timeout 5000 --log "$LVS_LAB_LOG/crowd.$1.log" "${@:3}"
   POLL=1 wait_until 120 both knows "$1" || give_up "both directors know $(known d1) and $(known d2) connections, not $1"
-  # A connection is told of once more after 4 s.
+  # Each connection is synced again after 4 s.
   sleep 5
   SEEN=$(wc -l <"$SCRATCH/live.log")
   returns "$1" "$2"
-  # All of them speak through the last holder.
+  # Let every connection send through the final holder.
   sleep $((EVERY + 1))
   expect "the connections were open until now" end live crowd
   join_line live
@@ -79,7 +84,7 @@ crowd() {
   expect_eq "connections that live, of $1" "$(value alive "$LINE")" "$1"
   expect_eq "connections that were reset, closed or not answered" "$(value reset "$LINE") $(value closed "$LINE") $(value unanswered "$LINE")" "0 0 0"
   expect_le "stall_ms_of_any.$1" "$(value stall_ms "$LINE")" 350
-  # The client's TCP repeats after 200 ms what was lost. The VIP is back by then.
+  # The client retransmits after 200 ms, by which time the VIP is back.
   summary "power_off_stall_ms.$1" 350 350
   summary "return_stall_ms.$1" 20 20
   summary "switchover_stall_ms.$1" 20 20
@@ -87,7 +92,7 @@ crowd() {
   summary "known_on_return.$1" - -
 }
 
-# One server is enough, and needs no agent of its own: r3 has one because it votes.
+# One server is enough. r3 runs an agent only because it is the third voter.
 {
   printf '%s\n' '[[vip]]' 'name = "web"' "addresses = [\"$VIP\"]" 'interface = "eth0"' 'prefer = ["d1"]' 'preempt = true' 'preempt_delay = "5s"'
   printf '%s\n' '[[service]]' 'name = "http"' 'vip = "web"' 'port = 80' 'forward = "dr"' '[service.check]' 'type = "http"'
@@ -95,14 +100,14 @@ crowd() {
 } >"$SCRATCH/cluster.toml"
 setting d1 'timing = "fast"'
 form-cluster --hosts d1,d2,r3 "$SCRATCH/cluster.toml" || give_up "no cluster"
-expect "both directors hear of connections" wait_until 5 both hears_connections
+expect "both directors run the backup sync daemon" wait_until 5 both hears_connections
 expect "d1 has the VIP" wait_until 30 holds d1
 expect "both are fit" wait_until 30 fitness_is d1 ''
 
 crowd "$(in_short 2000 10000)" "$TIMES"
 if [ -n "${LVS_LONG:-}" ]; then
-  # An address has 28,000 ports.
+  # One source address has about 28,000 ports.
   for last in 201 202 203 204; do on c ip addr add "10.0.0.$last/24" dev eth0; done
   crowd 100000 1 --from 10.0.0.201,10.0.0.202,10.0.0.203,10.0.0.204
 fi
-expect "nobody panicked" no_panic
+expect "no agent panicked" no_panic

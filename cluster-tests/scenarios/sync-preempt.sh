@@ -1,6 +1,7 @@
 #!/bin/bash
-# With [ipvs.sync], a director that comes back takes VIPs back by itself, one by VRRP and one by lease, and not before it knows their open connections: those that rested meanwhile live on.
-# lab: -- a connection through each VIP rests for 30 s while a director comes back and takes them
+# With [ipvs.sync], a returning director preempts a VRRP VIP and a leased VIP only after it has
+# resynced their connections, so idle connections survive.
+# lab: -- a connection to each VIP is idle for 30 s while the director returns
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/sync.sh"
 
@@ -12,7 +13,7 @@ BEST=10.0.0.101
   printf '%s\n' '' '[[service]]' 'name = "more"' 'vip = "best"' 'port = 80' 'forward = "dr"' '[service.check]' 'type = "http"' 'path = "/"'
   for n in 1 2 3; do printf '[[service.server]]\nname = "r%d"\naddress = "10.0.0.2%d"\n' $n $n; done
 } >"$SCRATCH/cluster.toml"
-said on d1 lvs-agent apply "$SCRATCH/cluster.toml" || give_up "the rules are not taken"
+said on d1 lvs-agent apply "$SCRATCH/cluster.toml" || give_up "the configuration is not applied"
 
 both_on() { [ "$(holder)" = "$1" ] && [ "$(holder $BEST)" = "$1" ]; }
 served() { on c curl -sf -m 0.3 -o /dev/null "http://$BEST/" && on c curl -sf -m 0.3 -o /dev/null "http://$VIP/"; }
@@ -31,11 +32,11 @@ power-on d1
 expect "d1 learns of the open connections" wait_until 10 learned d1
 figure learned_ms "$WAITED"
 expect "until then both VIPs stay on d2" both_on d2
-# It is steady for 5 s first; then VRRP takes three seconds, and the lease another five.
+# It must be stable for 5 s first. VRRP then takes three seconds, and the lease another five.
 expect "d1 takes both VIPs back by itself" wait_until 18 both_on d1
 figure back_ms "$WAITED"
 for how in by_vrrp by_lease; do
   join_line $how
-  expect_eq "the connection that rested through a VIP held $how" "$(value end "$LINE") $(value echoed "$LINE")" "alive 2"
+  expect_eq "the idle connection through the VIP held $how" "$(value end "$LINE") $(value echoed "$LINE")" "alive 2"
 done
-expect "nobody panicked" no_panic
+expect "no agent panicked" no_panic

@@ -1,25 +1,28 @@
 #!/bin/bash
-# For how long a live connection stands still when the holder loses its power, when it returns, and when it is given the VIP again: with [ipvs.sync], in the timing profile fast. In the long form beside it keepalived, without and with its lvs_sync_daemon.
-# lab: --rarely --figures --cluster none --timeout 1800 -- the holder loses its power three times, in the long form twenty times, and each time comes back
+# Stall of a busy connection when the holder loses power, when it returns, and at a switchover, with
+# [ipvs.sync] and the fast profile. The long form also measures keepalived, with and without
+# lvs_sync_daemon.
+# lab: --rarely --figures --cluster none --timeout 1800 -- the holder loses power and returns three times, or twenty in the long form
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/phases.sh"
 . "$(dirname "$0")/lib/keepalived.sh"
 . "$(dirname "$0")/lib/sync.sh"
 
-# stall_of NAME: the connection ends; keeps for how long it stood still at most.
+# stall_of NAME: closes the connection and records its longest stall.
 stall_of() {
   end live || give_up "the connection was over before its time: $(cat "$SCRATCH/live")"
   join_line live
   [ "$(value alive "$LINE")" = 1 ] || give_up "the connection did not live on ($1)"
   keep "$1" "$(value stall_ms "$LINE")"
 }
-# Directors tell each other of a connection two to four seconds after it began.
+# A connection is synced two to four seconds after it opens.
 connect() { start live on c probe tcp "$VIP:80" --connections 1 --every 5 --for 600 && sleep 4; }
 
-# keepalived_stall NAME N: keeps for how long a connection stood still when keepalived's master lost its power at the Nth phase; leaves in $LINE how it ended.
+# keepalived_stall NAME N: records a connection's stall when keepalived's master loses power at
+# phase N. Leaves the probe's output in $LINE.
 keepalived_stall() {
   start live on c probe tcp "$VIP:80" --every 5 --for 18
-  # The kernel tells of a connection within three seconds.
+  # The kernel syncs a connection within three seconds.
   sleep 5
   beat d1
   phase "$2" "$PERIOD"
@@ -47,11 +50,11 @@ fi
 { cat "$LVS_LAB_CLUSTER" && printf '\n[ipvs.sync]\n'; } >"$SCRATCH/synced.toml"
 setting d1 'timing = "fast"'
 form-cluster "$SCRATCH/synced.toml" || give_up "no cluster"
-expect "both directors hear of connections" wait_until 5 both hears_connections
+expect "both directors run the backup sync daemon" wait_until 5 both hears_connections
 expect "both are fit" wait_until 30 all_fit
 
 for ((n = 1; n <= TIMES; n++)); do
-  # After a hand-over both have the VIP in their kernels for a moment.
+  # Both kernels briefly have the VIP after a handover.
   wait_until 3 held || give_up "not one director has the VIP, but: $(holder)"
   first=$(holder)
   second=$(other "$first")
@@ -76,7 +79,8 @@ for ((n = 1; n <= TIMES; n++)); do
   sleep 1
   stall_of switchover_stall_ms
 done
-# The client's TCP repeats after 200 ms what was lost, and again after 400 ms more: the VIP is back before the first time.
+# The client retransmits after 200 ms and again 400 ms later. The VIP is back before the first
+# retransmission.
 summary power_off_stall_ms 350 350
 if [ -n "${LVS_LONG:-}" ]; then
   summary power_off_stall_ms.keepalived - -
@@ -84,4 +88,4 @@ if [ -n "${LVS_LONG:-}" ]; then
 fi
 summary return_stall_ms 20 20
 summary switchover_stall_ms 20 20
-expect "nobody panicked" no_panic
+expect "no agent panicked" no_panic

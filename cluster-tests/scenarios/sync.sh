@@ -1,6 +1,7 @@
 #!/bin/bash
-# With [ipvs.sync] connections live on when the VIP moves: the holder loses its power, comes back, learns of all connections, idle ones too, and gets the VIP again. So does a director that was cut off. Decision 113 says why the loss of power may keep a connection waiting for 700 ms.
-# lab: --both-kernels -- a connection rests for 50 s while the VIP moves twice, and another for 25 s
+# With [ipvs.sync], connections survive VIP moves. The holder loses power, returns, resyncs all
+# connections including idle ones, and takes the VIP again. A partitioned director resyncs too.
+# lab: --both-kernels -- one connection is idle for 50 s while the VIP moves twice, and another for 25 s
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/sync.sh"
 
@@ -8,11 +9,11 @@ has_daemons() { [ "$(on "$1" ipvsadm -L --daemon | cut -d, -f1-2 | sort | tr '\n
 no_daemons() { [ -z "$(on "$1" ipvsadm -L --daemon)" ]; }
 
 { cat "$LVS_LAB_CLUSTER" && printf '\n[ipvs.sync]\n'; } >"$SCRATCH/synced.toml"
-expect "the plan tells of it" said on d1 lvs-agent plan "$SCRATCH/synced.toml"
+expect "plan succeeds" said on d1 lvs-agent plan "$SCRATCH/synced.toml"
 expect "it names the group" grep -q '+ ipvs sync: id 1 .*224.0.0.81 port 8848' "$SCRATCH/said"
-on d1 lvs-agent apply "$SCRATCH/synced.toml" >/dev/null || give_up "the rules are not taken"
-expect "both directors tell and hear of connections" wait_until 5 both has_daemons
-expect_eq "what lvs-agent lists" "$(on d1 lvs-agent ipvs list --daemon | sort)" "$(on d1 ipvsadm -L --daemon | sort)"
+on d1 lvs-agent apply "$SCRATCH/synced.toml" >/dev/null || give_up "the configuration is not applied"
+expect "both directors run both sync daemons" wait_until 5 both has_daemons
+expect_eq "the daemons that lvs-agent lists" "$(on d1 lvs-agent ipvs list --daemon | sort)" "$(on d1 ipvsadm -L --daemon | sort)"
 expect "both are fit" wait_until 20 all_fit
 
 first=$(holder)
@@ -23,7 +24,8 @@ sleep 4
 power-off "$first"
 join_line live
 expect_eq "the connection after the loss of power" "$(value end "$LINE")" alive
-# The VIP is back after 300 ms at most, and what was lost is repeated after 200 and 600 ms: that is the client's TCP.
+# The default lease outlasts short pauses, so a failover takes up to 300 ms. That misses the
+# client's retransmission at 200 ms, and the next one is at 600 ms.
 expect_le power_off_stall_ms "$(value stall_ms "$LINE")" 700
 expect "the VIP is on $second" holds "$second"
 
@@ -37,18 +39,18 @@ start live on c probe tcp "$VIP:80" --every 5 --for 7
 sleep 4
 stop-agent "$second"
 expect "the VIP is on $first again" wait_until 2 holds "$first"
-expect "$second hears of connections though its agent is stopped" has_daemons "$second"
+expect "$second's sync daemons run although its agent is stopped" has_daemons "$second"
 join_line live
 expect_eq "the connection after the return" "$(value end "$LINE")" alive
-# Nothing was lost: the client's TCP would have repeated it after 200 ms.
+# No packet was lost: a retransmission would have taken 200 ms.
 expect_le return_stall_ms "$(value stall_ms "$LINE")" 20
 join_line idle
-expect_eq "the connection that rested meanwhile" "$(value end "$LINE") $(value echoed "$LINE")" "alive 2"
+expect_eq "the idle connection" "$(value end "$LINE") $(value echoed "$LINE")" "alive 2"
 
 mark
 on "$first" ipvsadm --stop-daemon backup
-expect "a daemon that somebody stops runs again" wait_until 3 has_daemons "$first"
-expect "that is said" logged "putting it back.*sync.backup|sync.backup.*putting it back" "$first"
+expect "a manually stopped daemon is restarted" wait_until 3 has_daemons "$first"
+expect "the restart is logged" logged "putting it back.*sync.backup|sync.backup.*putting it back" "$first"
 start-agent "$second"
 expect "$second is back" wait_until 10 answers "$second"
 
@@ -56,11 +58,11 @@ expect "$second is fit for the VIP" wait_until 20 all_fit
 mark
 cut "$second"
 sleep 1
-# It is opened while nobody can tell the other director of it, and rests until the VIP has moved there.
+# This connection opens while sync is cut off, and stays idle until the VIP has moved.
 start unheard on c probe tcp "$VIP:80" --every 25000 --for 27
 sleep 5
 heal
-expect "$second asks for what it has missed" wait_until 10 learned "$second"
+expect "$second resyncs the connections that it missed" wait_until 10 learned "$second"
 expect "$second is fit for the VIP again" wait_until 20 all_fit
 stop-agent "$first"
 expect "the VIP is on $second" wait_until 2 holds "$second"
@@ -71,4 +73,4 @@ start-agent "$first"
 expect "$first is back" wait_until 10 answers "$first"
 expect "$first is withdrawn" said on "$first" lvs-agent withdraw
 expect "no daemon is left there" no_daemons "$first"
-expect "nobody panicked" no_panic
+expect "no agent panicked" no_panic

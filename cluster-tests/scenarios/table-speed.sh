@@ -1,12 +1,15 @@
 #!/bin/bash
-# How long it takes from `apply` until a director's kernel has a large table, beside `ipvsadm -R` of the same table in the same guest; then from the commit of one
-# weight until it is there. One director, as there is one ipvsadm: the guest has a single processor. Each table three times, in the long form five times, and 44,000 services, too.
-# lab: --rarely --figures --as-packaged --time real --cluster none --real-servers 1 --memory 3072 --timeout 1200 -- tables of ten thousand servers take their time to fill, and more to be filled by ipvsadm
+# Time from `apply` until a large table is in a director's kernel, compared with `ipvsadm -R` in the
+# same guest, and time from the commit of one weight until it is in the kernel. There is only one
+# director, since the guest has one CPU. Each table is loaded three times; the long form loads it
+# five times and adds 44,000 services.
+# lab: --rarely --figures --as-packaged --time real --cluster none --real-servers 1 --memory 3072 --timeout 1200 -- it loads tables of 10,000 servers, which is slow with ipvsadm
 . "$(dirname "$0")/lib.sh"
 TIMES=${TIMES:-$(in_short 3 5)}
 . "$(dirname "$0")/lib/phases.sh"
 
-# file SERVICES SERVERS: each service with so many servers; many services of one server are ports of one.
+# file SERVICES SERVERS: SERVICES services with SERVERS servers each. With one server, it uses a
+# single service with a port range.
 file() {
   local n m
   vips_alone
@@ -26,7 +29,8 @@ vips_alone >"$SCRATCH/none.toml"
 setting d1 'log = "info,lvs_agent::raft::io::state_machine=debug,lvs_agent::reconcile::task=debug"'
 form-cluster --hosts d1,r1 "$SCRATCH/none.toml" || give_up "no cluster of a director and another node"
 
-# For each server that is added the kernel looks through all that were removed in the last minutes: each table begins with kernels that have had none.
+# Adding a server makes the kernel scan all recently removed ones, so start each round with fresh
+# kernels.
 begin_anew() {
   local host
   on d1 lvs-agent apply "$SCRATCH/none.toml" >/dev/null || give_up "the services are not removed"
@@ -34,19 +38,19 @@ begin_anew() {
     if ! power-off $host || ! power-on $host; then give_up "$host has no fresh kernel"; fi
   done
   POLL=0.5 wait_until 60 held || give_up "d1 does not serve again"
-  # The agents have settled, and the kernel has cleared away what there was.
+  # Let the agents settle and the kernel finish its cleanup.
   sleep 3
 }
-entries() { on "$1" grep -c '^  -> ' /proc/net/ip_vs; } # HOST: with one for the head of the text
-# last_us TEXT: when d1 last said so, in microseconds.
+entries() { on "$1" grep -c '^  -> ' /proc/net/ip_vs; } # HOST: includes one header line
+# last_us TEXT: the time of d1's last log line with TEXT, in microseconds.
 last_us() { date -d "$(grep -F "$1" "$LVS_LAB_LOG/d1.agent.log" | tail -n 1 | cut -d ' ' -f 1)" +%s%6N; }
-# last_cpu TEXT: how long the worker's thread had computed then, in microseconds.
+# last_cpu TEXT: the worker thread's CPU time in that line, in microseconds.
 last_cpu() { grep -F "$1" "$LVS_LAB_LOG/d1.agent.log" | tail -n 1 | sed 's/.*cpu_us=\([0-9]*\).*/\1/'; }
 changes() { grep -cF "changed the kernel" "$LVS_LAB_LOG/d1.agent.log"; }
 has_changed_more() { [ "$(changes)" -gt "$changed" ]; }
 is_full() { has_changed_more && [ "$(entries d1)" = $((services * servers + 1)) ]; }
 
-# Whoever looks takes the guest's only processor from what is measured: so looks are rare, and times are those of the agent's log.
+# Polling competes for the guest's only CPU, so poll rarely and take the times from the agent's log.
 for table in 100x20 1000x10 ${LVS_LONG:+44000x1}; do
   services=${table%x*} servers=${table#*x}
   file "$services" "$servers" >"$SCRATCH/table.toml"
@@ -60,10 +64,10 @@ for table in 100x20 1000x10 ${LVS_LONG:+44000x1}; do
     POLL=2 wait_until 120 is_full || give_up "$table: the director has not all of it, or something else"
     keep "$table.apply_ms" $((returned - begun))
     keep "$table.full_ms" $(($(last_us "changed the kernel") / 1000 - begun))
-    # Of 44,000 services ipvsadm takes more than a minute, and no bound rests on it.
+    # ipvsadm takes over a minute for 44,000 services and no bound depends on it, so run it once.
     if [ "$servers" = 1 ] && [ $n -gt 1 ]; then continue; fi
     on d1 lvs-agent ipvs save >"$SCRATCH/rules"
-    # The agents look on meanwhile as they always do.
+    # The agents keep running meanwhile, as they do in the other measurement.
     now_ms begun
     on c ipvsadm -R <"$SCRATCH/rules"
     now_ms filled
@@ -87,7 +91,8 @@ for table in 100x20 1000x10 ${LVS_LONG:+44000x1}; do
     keep "$table.commit_to_kernel_us" $(($(last_us "changed the kernel") - $(last_us "change applied"))) >/dev/null
     keep "$table.commit_to_kernel_cpu_us" $(($(last_cpu "changed the kernel") - $(last_cpu "change applied"))) >/dev/null
   done
-  # The clients, and the other node's agent, want the same processor, so that the slowest says little; what the agent itself needs is told apart.
+  # The CLI and the other agent share the CPU, so the maximum is noise. The worker's own CPU time is
+  # reported separately.
   summary "$table.commit_to_kernel_us" 10000 -
   summary "$table.commit_to_kernel_cpu_us" 5000 -
 done

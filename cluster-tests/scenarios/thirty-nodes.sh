@@ -1,5 +1,6 @@
 #!/bin/bash
-# 28 real servers join two directors at once with one token: all are in within ten seconds, three vote, the rules are everywhere.
+# 28 real servers join two directors at once with one token. All are members within ten seconds,
+# three nodes vote, and all have the configuration.
 # lab: --rarely --cluster none --real-servers 28 --zones 3 --memory 4096 --timeout 1500 -- thirty agents run
 . "$(dirname "$0")/lib.sh"
 
@@ -22,10 +23,10 @@ for server in $servers; do on "$server" lvs-agent join 10.0.0.11 10.0.0.12 --tok
 failed=''
 for server in $servers; do wait "${PIDS[$server]}" || { failed+=" $server" && tail -n 2 "$SCRATCH/join.$server"; }; done
 now_ms now
-expect_eq "who could not join" "$failed" ""
+expect_eq "nodes that failed to join" "$failed" ""
 expect_le joins_done_ms $((now - begun)) 10000
 heard() { [ "$(status "$1" '[.nodes[] | select(.reachable)] | length')" = 30 ]; }
-expect "the leader hears all 30" wait_until 10 heard "$leader"
+expect "the leader reaches all 30" wait_until 10 heard "$leader"
 now_ms now
 expect_le all_in_ms $((now - begun)) 10000
 figure leader_bytes_per_s_while_joining $((($(sent_bytes "$leader") - bytes) * 1000 / (now - begun)))
@@ -39,7 +40,7 @@ figure all_serve_ms $((now - begun))
 revision=$(status d1 .cluster.revision)
 behind=''
 for server in $servers; do [ "$(status "$server" .cluster.revision)" = "$revision" ] || behind+=" $server"; done
-expect_eq "who has other rules" "$behind" ""
+expect_eq "nodes at another revision" "$behind" ""
 three() { [ "$(status d1 '[.nodes[] | select(.voter) | .zone] | [length, (unique | length)] | @csv')" = 3,3 ]; }
 POLL=1 expect "three nodes vote" wait_until 60 three
 status d1 '.nodes[] | select(.voter) | [.name, .zone, .voter_why] | @tsv'
@@ -53,4 +54,4 @@ sleep 20
 figure leader_bytes_per_s_at_rest $((($(sent_bytes "$leader") - bytes) / 20))
 undisturbed
 expect_eq "the voters" "$(status d1 '.cluster.voters | join(" ")')" "$voters"
-expect "nobody panicked" no_panic
+expect "no agent panicked" no_panic

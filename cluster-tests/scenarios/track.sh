@@ -1,9 +1,10 @@
 #!/bin/bash
-# Tracks of a director: a file, a number, a script and an interface make it less fit to hold the VIP while they fail; status says which and why.
+# File, number, script and interface tracks degrade a director while they fail. Status shows which
+# track fails and why.
 # lab:
 . "$(dirname "$0")/lib.sh"
 
-# The holder stays as it is; the other director gets its tracks, and is started anew.
+# Add the tracks to the standby and restart it. The holder is unchanged.
 first=$(holder)
 second=$(other "$first")
 echo 'lvs-check:x:963:964::/nonexistent:/usr/sbin/nologin' >>/etc/passwd
@@ -27,9 +28,9 @@ track 'name = "uplink"' 'type = "interface"' 'interface = "uplink"' 'weight = 30
 mark
 stop-agent "$second"
 start-agent "$second"
-expect "$second sends to every server again" wait_until 20 sends_to_all "$second"
+expect "$second has all servers in rotation again" wait_until 20 sends_to_all "$second"
 expect "its tracks are looked at, and pass" wait_until 10 logged '"?track passes' "$second"
-expect_eq "less fit directors" "$(less_fit "$first")" ""
+expect_eq "degraded directors" "$(less_fit "$first")" ""
 
 touch $BOARD/full
 expect "a script that fails costs its weight" wait_until 5 fitness_is "$first" "$second 800 track disk fails: exit 2: disk: /srv is full"
@@ -43,12 +44,12 @@ on "$second" ip link set uplink up
 touch $BOARD/drain
 expect "without a weight it is the last resort, at once" wait_until 5 fitness_is "$first" "$second 1 track drain fails: $BOARD/drain is there"
 said on "$second" lvs-agent status
-expect "its status says so" grep -q "$second is less fit to hold it (1 of 1000): track drain fails" "$SCRATCH/said"
+expect "its status reports it" grep -q "$second is less fit to hold it (1 of 1000): track drain fails" "$SCRATCH/said"
 rm $BOARD/drain
 expect "it is fit again" wait_until 20 fitness_is "$first" ""
 expect_ge fit_again_ms "$WAITED" 5000
 expect "the VIP has not moved" holds "$first"
 
-# A wrong file is told with its place, and changes nothing.
+# An invalid agent.toml is reported with line and column.
 setting "$second" '[[track]]' 'name = "bad"' 'type = "proces"'
 refused "a track of an unknown type" 'agent.toml:[0-9]+:[0-9]+: `type`: `proces` is not a type of track: use script, file or interface' on "$second" lvs-agent run

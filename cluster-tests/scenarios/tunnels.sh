@@ -1,5 +1,6 @@
 #!/bin/bash
-# Tunnels for which the kernel has no device of its own: IPv4 within IPv6 by IPIP and GUE, and GRE with checksums. Real servers have one each, put back when somebody deletes it, and gone after the rules.
+# Tunnels without a default kernel device: IPv4 in IPv6 by IPIP and GUE, and GRE with checksums. The
+# agent creates a device on each real server, restores it when deleted, and removes it afterwards.
 . "$(dirname "$0")/lib.sh"
 
 for host in d1 d2 r1 r2 r3; do has_v6 $host; done
@@ -9,7 +10,8 @@ finds_no_more() {
   on r1 lvs-agent verify >"$SCRATCH/found"
   grep -q ' checks by ' "$SCRATCH/found" && ! grep -E '^[^ ]+: ' "$SCRATCH/found" | grep -qvF "another program changes what the agent keeps"
 }
-# by NAME SERVER-ADDRESSES DEVICE KEYS: a VIP of IPv4 by this tunnel, for which each server has a device whose name begins like that.
+# by NAME SERVER-ADDRESSES DEVICE KEYS: serves an IPv4 VIP through this tunnel. DEVICE is the prefix
+# of the device name on the servers.
 by() {
   {
     printf '[[vip]]\nname = "web"\naddresses = ["%s"]\ninterface = "eth0"\n' "$VIP"
@@ -27,8 +29,8 @@ by() {
   has_device() { [ "$(device "$1")" ]; }
   expect "$1: r1 has a device for it" has_device "$3"
   on r1 ip link delete "$(device "$3")"
-  expect "$1: somebody deletes it, and it is back" wait_until 3 has_device "$3"
-  # Checks may have noticed.
+  expect "$1: a deleted device is restored" wait_until 3 has_device "$3"
+  # Checks may have failed while the device was missing.
   sleep 2
   expect "$1: all servers are in again" wait_until 15 serves_by
   expect "$1: verify finds nothing but that it was deleted" wait_until 10 finds_no_more
@@ -41,5 +43,5 @@ by gue-in-ipv6 2001:db8::2 lvs-ip6- 'tunnel = "gue"'
 by gre-with-checksums 10.0.0.2 lvs-gre- 'tunnel = "gre"\ntunnel_checksum = "full"'
 
 expect "r1 leaves" said on r1 lvs-agent leave --yes
-expect_eq "what is left on r1" "$(on r1 sh -c 'ip -o link; ip fou show' | grep -cE 'lvs-|gue')" 0
+expect_eq "leftovers on r1" "$(on r1 sh -c 'ip -o link; ip fou show' | grep -cE 'lvs-|gue')" 0
 no_panic

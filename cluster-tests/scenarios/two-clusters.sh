@@ -22,13 +22,13 @@ traffic 120
 start second on c probe http "http://$OTHER/" --every 20 --for 120
 start watch_second watch-holders $OTHER --every 20 --for 120
 sleep 1
-# Everybody starts anew with the wrong seeds.
+# Restart the real servers, with the other cluster's nodes as seeds.
 for host in r1 r2; do stop-agent $host && start-agent $host; done
 sleep 10
 for host in r1 r2; do wait_until 10 answers $host; done
 refused "d2's joining of the first cluster" "in cluster" on d2 lvs-agent join 10.0.0.11
 refused "r1's joining of the second with its token" "in cluster" on r1 lvs-agent join 10.0.0.12 --token "$(token d2)"
-# A new node finds its cluster among seeds of both.
+# A new node finds its cluster among seeds from both.
 start-agent r3 && wait_until 5 answers r3
 expect "r3 joins the second cluster, whose token it has" said on r3 lvs-agent join 10.0.0.11 10.0.0.12 --token "$(token d2)"
 sleep 10
@@ -36,15 +36,15 @@ expect_eq "members of the first" "$(members d1)" "d1 r1"
 expect_eq "members of the second" "$(members d2)" "d2 r2 r3"
 expect_eq "r1's cluster" "$(status r1 .cluster.id)" "$(status d1 .cluster.id)"
 expect_eq "r3's cluster" "$(status r3 .cluster.id)" "$(status d2 .cluster.id)"
-expect_eq "not heard in the first" "$(unheard d1)" ""
-expect_eq "not heard in the second" "$(unheard d2)" ""
+expect_eq "unreachable in the first" "$(unheard d1)" ""
+expect_eq "unreachable in the second" "$(unheard d2)" ""
 expect_eq "holder of the first VIP" "$(holder)" d1
 expect_eq "holder of the second VIP" "$(holder $OTHER)" d2
 undisturbed
-expect "so did those of the second" end second watch_second
+expect "the second cluster's probe and watcher were still running" end second watch_second
 join_line second
 expect_eq failed_in_the_second "$(value failed "$LINE")" 0
 expect_eq servers_of_the_second "$(value servers "$LINE" | sed 's/:.*//')" r2
 join_line watch_second
 expect_eq changes_in_the_second "$(value changes "$LINE")" 0
-expect "nobody panicked" no_panic
+expect "no agent panicked" no_panic

@@ -1,17 +1,18 @@
 #!/bin/bash
-# Files as people save and type them reach a serving cluster: UTF-16, names with capitals, a truncated file, and control characters.
+# Awkward but realistic files are applied to a serving cluster: UTF-16, names with capitals, a
+# truncated file, and control characters.
 . "$(dirname "$0")/lib.sh"
 
-# A truncated file is legal, and would take the service away.
+# A truncated file is valid, but would remove the service.
 revision=$(status d1 .cluster.revision)
 vips_alone >"$SCRATCH/truncated.toml"
 sed '/^\[\[service.server\]\]/,$d' "$LVS_LAB_CLUSTER" >"$SCRATCH/no-servers.toml"
 refused "a file without the service" "service http would be removed" on d1 lvs-agent apply --strict "$SCRATCH/truncated.toml"
 refused "a file without its servers" "service http would have no servers" on d1 lvs-agent apply --strict "$SCRATCH/no-servers.toml"
 expect_eq "the revision after both" "$(status d1 .cluster.revision)" "$revision"
-expect "--prune says that it is meant" said on d1 lvs-agent plan --strict --prune "$SCRATCH/truncated.toml"
+expect "--prune reports that it is meant" said on d1 lvs-agent plan --strict --prune "$SCRATCH/truncated.toml"
 
-# The agent's own errors show the line, and no control character.
+# Errors quote the line with control characters escaped.
 printf '[[vip]]\nname = "v\033[2J"\n' >"$SCRATCH/escape.toml"
 on d1 lvs-agent apply "$SCRATCH/escape.toml" >"$SCRATCH/out" 2>&1
 expect "the line is shown with an escape" grep -qF 'name = "v\u001B[2J"' "$SCRATCH/out"

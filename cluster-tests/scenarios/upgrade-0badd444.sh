@@ -86,18 +86,18 @@ switch new r2
 expect "a new build's backup at level 1" said on d1 lvs-agent backup /tmp/level-1.backup
 
 switch old "${hosts[@]}"
-expect "the old builds change the rules" apply_weight d1 4
+expect "the old builds change the configuration" apply_weight d1 4
 switch new "${hosts[@]}"
 expect "the upgrade is finished" said on d1 lvs-agent upgrade finish
 expect "the newer key is accepted" said new_key d2 apply
 expect "all nodes have the same state" wait_until 20 agree d1 5
 expect_eq "the level on r1" "$(status r1 .cluster.level)" 3
 expect "a node restarts at the new level" restart r1
-expect "the probe ran until here" end probe
+expect "the probe ran to the end" end probe
 join_line probe
 expect_eq failed "$(value failed "$LINE")" 0
 figure requests "$(value sent "$LINE")"
-expect "the NAT probe ran until here" end nat
+expect "the NAT probe ran to the end" end nat
 join_line nat
 expect_eq failed_nat "$(value failed "$LINE")" 0
 figure requests_nat "$(value sent "$LINE")"

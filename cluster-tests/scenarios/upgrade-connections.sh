@@ -22,4 +22,4 @@ for asked in "$old" "$new"; do
   survived "asked on $asked" 300
   expect "the group moves back to the old build" said on "$new" lvs-agent switchover web --to "$old"
 done
-expect "nobody panicked" no_panic
+expect "no agent panicked" no_panic

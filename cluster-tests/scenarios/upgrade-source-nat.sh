@@ -39,7 +39,7 @@ for host in d1 d2; do
 done
 expect "r3 clamps after NAT" on r3 sh -c 'nft list table ip lvs-agent-mss-eth0 | grep -q "hook postrouting"'
 sleep 1
-expect "the requests went on until here" end four six
+expect "the requests ran to the end" end four six
 for family in four six; do
   join_line $family
   expect_eq "$family: failed requests" "$(value failed "$LINE")" 0

@@ -1,11 +1,13 @@
 #!/bin/bash
-# All agents get another version one by one, by `lvs-agent restart`, while a client asks every 5 ms: no request fails, and nobody waits longer than 10 ms.
-# lab: --memory 3072 --timeout 3600 -- a systemd runs the agent on each of the five hosts, and all are restarted in turn, in the long form twenty times
+# A rolling upgrade with `lvs-agent restart`, with a request every 5 ms. No request fails or waits
+# longer than 10 ms.
+# lab: --memory 3072 --timeout 3600 -- all five hosts run systemd and restart in turn, twenty times in the long form
 . "$(dirname "$0")/lib.sh"
 TIMES=${TIMES:-$(in_short 1 20)}
 . "$(dirname "$0")/lib/phases.sh"
 
-# The agent as it was built, and the same with another version in all places: one more build would take minutes.
+# Make a second version by patching the version string in the binary, because another build would
+# take minutes.
 mkdir "$SCRATCH/former" "$SCRATCH/latter"
 strip -o "$SCRATCH/former/lvs-agent" "$(command -v lvs-agent)" || give_up "the agent's program cannot be copied"
 version() { "$SCRATCH/$1/lvs-agent" --version | sed 's/.* //'; }
@@ -17,9 +19,10 @@ expect_eq "the version of the other program" "$(version latter)" "$latter"
 PATH=$SCRATCH/former:$PATH
 . "$(dirname "$0")/lib/systemd.sh"
 
-# install_on HOST former|latter: as a package does it, the file is another one, and what runs goes on.
+# install_on HOST former|latter: replaces the file as a package does, without touching the running
+# agent.
 install_on() { inside "$1" sh -c 'cat >/run/lvs/new && chmod 755 /run/lvs/new && mv /run/lvs/new /run/lvs/lvs-agent' <"$SCRATCH/$2/lvs-agent"; }
-# seen JQ: what the agent of r1 says.
+# seen JQ: queries r1's status.
 seen() { inside r1 /run/lvs/lvs-agent status --json 2>/dev/null | jq -r "$1"; }
 versions() { seen '[.nodes[].version] | unique | length'; }
 all_heard() { [ "$(seen '[.nodes[] | select(.reachable)] | length')" = 5 ] && serves; }
@@ -32,7 +35,7 @@ expect "the cluster serves" wait_until 30 all_heard
 expect_eq "versions in the cluster" "$(versions)" 1
 
 is_well() { [ "$(seen '.problems | length')" = 0 ]; }
-# upgrade former|latter: all agents get that program, the holder's last.
+# upgrade former|latter: installs that binary and restarts every agent, the holder's last.
 upgrade() {
   local host director
   director=$(holder)
@@ -48,7 +51,7 @@ upgrade() {
   expect "status names no problem" wait_until 20 is_well
   end probe
 }
-# There and back again.
+# Alternate between upgrade and downgrade.
 for ((n = 1; n <= TIMES; n++)); do
   outage_of upgrade $n 75 280 upgrade "$(if [ $((n % 2)) = 1 ]; then echo latter; else echo former; fi)"
   keep upgrade.failed "$(value failed "$LINE")"

@@ -1,5 +1,6 @@
 #!/bin/bash
-# A VIP that is removed from its holder by hand is back within 100 ms, announced, and told as drift; it does not move, and no request fails.
+# A VIP deleted manually from the holder is restored within 100 ms, announced and reported as drift.
+# It does not move, and no request fails.
 # lab: --gate --both-kernels
 . "$(dirname "$0")/lib.sh"
 
@@ -14,13 +15,13 @@ since() { tail -n +$((MARK[$LVS_LAB_LOG/$1.agent.log] + 1)) "$LVS_LAB_LOG/$1.age
 mark
 before=$(announced)
 for ((n = 1; n <= 5; n++)); do
-  on "$director" ip addr del "$VIP/32" dev eth0 || give_up "the vip stays"
+  on "$director" ip addr del "$VIP/32" dev eth0 || give_up "the VIP stays"
   sleep 0.5
 done
-expect "the vip is there" holds "$director"
+expect "the VIP is there" holds "$director"
 expect_ge announcements $(($(announced) - before)) 10
 expect_eq "lines that log it as drift" "$(since "$director" "somebody else removed the vip, put back.* places=\"?$VIP on eth0\"? drifted=true")" 5
-expect "probe and watch went on until here" end probe watch
+expect "probe and watch ran to the end" end probe watch
 join_line watch
 expect_le holders_max "$(value holders_max "$LINE")" 1
 gap=$(awk '{ if (since != "" && $1 - since > most) most = $1 - since; since = $2 == "-" ? $1 : "" } END { printf "%d\n", most }' "$SCRATCH/holders")
@@ -28,7 +29,7 @@ expect_le gap_ms "$gap" 100
 join_line probe
 expect_le outage_ms "$(value outage_ms "$LINE")" 100
 expect_eq failed "$(value failed "$LINE")" 0
-# Somebody who does it all the time: the vip is gone for most of it, and nobody else takes it.
+# Delete it continuously. The VIP is missing most of the time, but no other director takes it.
 begun=0 now=0
 now_ms begun now
 for ((n = 0; n < 100; n++)); do
@@ -39,12 +40,12 @@ now_ms now
 sleep 0.2
 times=$(($(since "$director" "somebody else removed the vip, put back") - 5))
 expect_le put_back_per_s $((times * 1000 / (now - begun))) 25
-# Each time within 100 ms, but for the one that the end cuts off.
+# It is restored at least every 100 ms, apart from the last partial interval.
 expect_ge times_put_back "$times" $(((now - begun) / 100 - 1))
-expect "the vip is there after all of that" holds "$director"
+expect "the VIP is there after all of that" holds "$director"
 said on r1 lvs-agent events --kind drift
-expect "any node tells of it" grep -q "drift-put-back .*$director: somebody else had changed its kernel (found nothing), put back: put $VIP on eth0" "$SCRATCH/said"
-# Who has read enough of what is followed ends it, also while nothing happens.
+expect "any node lists the event" grep -q "drift-put-back .*$director: somebody else had changed its kernel (found nothing), put back: put $VIP on eth0" "$SCRATCH/said"
+# `events --follow` exits when its reader closes the pipe, even if no event arrives.
 now_ms begun
 on r1 timeout 30 lvs-agent events --follow --kind drift | head -n 1 >"$SCRATCH/first"
 now_ms now

@@ -1,12 +1,13 @@
 #!/bin/bash
-# Voters are killed one by one, each once the last one's vote is settled, of seven nodes down to three: the cluster keeps its quorum throughout.
-# lab: --rarely --real-servers 5 --timeout 1500 -- a dead voter votes on for a minute, five times, while up to seven agents run
+# Voters are killed one by one, from seven nodes down to three, each after the previous one's
+# replacement is settled. The cluster never loses its quorum.
+# lab: --rarely --real-servers 5 --timeout 1500 -- a dead voter is replaced after a minute, five times, with up to seven agents
 . "$(dirname "$0")/lib.sh"
 
 alive="d1 d2 r1 r2 r3 r4 r5"
 seen_by() { for host in $alive; do echo "$host" && return; done; }
 quorum() { [ "$(status "$(seen_by)" .cluster.quorum)" = true ]; }
-# The next to die: a voter, the leader first, but never the last director (somebody must hold the VIP).
+# Picks the next victim: a voter, preferably the leader, but never the last director.
 next_victim() {
   local voter leader directors=0 host
   for host in $alive; do case $host in d*) directors=$((directors + 1)) ;; esac done
@@ -17,7 +18,7 @@ next_victim() {
     echo "$voter" && return
   done
 }
-# The cluster votes without a dead voter, another in its place, or has said that nobody can take its place.
+# True once the dead voter is replaced, or status says that no replacement exists.
 settled() { [ "$(status "$(seen_by)" "(.cluster.voters | length) % 2 == 1 and any(.nodes[]; .name == \"$1\" and ((.voter | not) or (.voter_why | test(\"nobody can take its place\"))))")" = true ]; }
 weight=1
 applies() { sed "s/^weight = .*/weight = $weight/" "$LVS_LAB_CLUSTER" >"$SCRATCH/next.toml" && on "$(seen_by)" lvs-agent apply "$SCRATCH/next.toml" >"$SCRATCH/applied" 2>&1; }
@@ -31,14 +32,14 @@ for round in 1 2 3 4; do
   power-off "$victim"
   alive=$(for host in $alive; do [ "$host" = "$victim" ] || printf '%s ' "$host"; done)
   weight=$((weight + 1))
-  POLL=0.5 expect "the cluster takes rules without $victim" wait_until 10 applies
+  POLL=0.5 expect "the cluster accepts a configuration change without $victim" wait_until 10 applies
   figure "back_to_work_ms.$round" "$WAITED"
   sleep 55
-  POLL=3 expect "it is settled whether $victim votes on" wait_until 60 settled "$victim"
+  POLL=3 expect "$victim is replaced as a voter, or cannot be" wait_until 60 settled "$victim"
   figure "settled_ms.$round" $((WAITED + 55000))
   expect "there is a quorum then" quorum
   weight=$((weight + 1))
-  expect "and rules are taken" applies
+  expect "a configuration change succeeds" applies
   expect "the VIP is held" held
   dead=0 voters=$(status "$(seen_by)" '.cluster.voters[]')
   for voter in $voters; do case " $alive " in *" $voter "*) ;; *) dead=$((dead + 1)) ;; esac done
@@ -55,4 +56,4 @@ for host in d1 d2 r1 r2 r3 r4 r5; do case " $alive " in *" $host "*) ;; *) power
 five() { [ "$(status "$(seen_by)" '.cluster.voters | length')" = 5 ] && [ -z "$(unheard "$(seen_by)")" ]; }
 POLL=2 expect "all come back, and five vote again" wait_until 120 five
 figure five_again_ms "$WAITED"
-expect "nobody panicked" no_panic
+expect "no agent panicked" no_panic

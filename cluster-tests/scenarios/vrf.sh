@@ -33,13 +33,13 @@ answered() { on c curl -sf -m 0.5 -o /dev/null "http://$1/"; }
 method() { # NAME LINE…
   applied "$1" < <(rules "${@:2}")
   expect "$1: no warning about the VRF" not grep -q "warning.*VRF" "$SCRATCH/said"
-  for vip in $INNER "[$V6]"; do expect "$1: $vip is served" wait_until 3 answered "$vip"; done
+  for vip in $INNER "[$V6]"; do expect "$1: $VIP is served" wait_until 3 answered "$vip"; done
 }
 method dr
 expect "a program outside the VRF does not reach the server" not on d1 curl -s -m 0.5 http://10.0.1.21/
 on d1 ip rule del priority 7450
 is_back() { on d1 ip rule | grep -q ^7450:; }
-expect "a deleted rule is put back" wait_until 3 is_back
+expect "a deleted rule is restored" wait_until 3 is_back
 method nat 'forward = "nat"'
 method source_nat 'forward = "nat"' 'source_nat = true'
 method tun 'forward = "tun"'

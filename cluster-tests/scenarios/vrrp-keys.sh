@@ -1,5 +1,6 @@
 #!/bin/bash
-# A VIP group that is held by VRRP beside keepalived: addresses that are not advertised, tracks that weigh on the priority or are a fault, packets that are for IPVS alone, unicast by IPv6, IPv6 without a link-local address, an owner.
+# VRRP options with keepalived as the peer: excluded addresses, weighted and fault tracks, `accept =
+# false`, IPv6 unicast, IPv6 without a link-local address, and an address owner.
 # lab: --cluster none
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/keepalived.sh"
@@ -8,7 +9,8 @@
 GLOBAL=2001:db8::102
 BOARD=/run/vrrp-keys
 mkdir -p $BOARD && chmod 755 $BOARD
-# rules LINE…: the lab's cluster file, with these lines in [vip.vrrp] and two addresses that keepalived knows nothing of; a group of IPv6 by unicast, and one without a link-local address.
+# rules LINE…: writes the lab's cluster file with these lines in [vip.vrrp] and two excluded
+# addresses. Adds an IPv6 unicast group, and one without a link-local address.
 rules() {
   printf '%s\n' '[vip.vrrp]' 'vrid = 51' 'excluded = ["10.0.0.101", "2001:db8::101"]' "$@" >"$SCRATCH/vrrp"
   {
@@ -33,11 +35,11 @@ MORE_INSTANCES=$(instance_six 100 '  unicast_src_ip 2001:db8::12' '  unicast_pee
 MORE_INSTANCES+=$'\n'$(V6=$GLOBAL instance_six 100 | sed 's/six/global/; s/_id 52/_id 53/; /fe80::52/d')
 keepalived_joins 100 '  version 3'
 sleep 5
-expect "keepalived hears d1 by multicast" holds d1
+expect "keepalived receives d1's advertisements by multicast" holds d1
 expect "and by unicast over IPv6" six_on d1
 expect "and where no address is link-local" six_on d1 $GLOBAL
 
-# A weight is a part of the priority: 150 is more than 100, and 50 is not.
+# A track's weight changes the priority: 150 beats keepalived's 100, and 50 does not.
 echo 1 >$BOARD/load
 expect "a track takes its weight off the priority" wait_until 5 priority_is 150
 sleep 5
@@ -45,26 +47,26 @@ expect "d1 is still better" holds d1
 echo 3 >$BOARD/load
 expect "keepalived takes over from a lower priority" wait_until 10 holds d2
 expect "by unicast over IPv6, too" wait_until 10 six_on d2
-expect "and d1 hears it where no address is link-local" wait_until 10 six_on d2 $GLOBAL
+expect "d1 receives its advertisements without a link-local address" wait_until 10 six_on d2 $GLOBAL
 sleep 3
 expect_eq problems "$(problems d1)" ''
 rm $BOARD/load
 expect "d1 takes the VIP back" wait_until 10 holds d1
-expect "and that of IPv6" wait_until 10 six_on d1
+expect "and the IPv6 VIP" wait_until 10 six_on d1
 
-# Without a weight it is a fault.
+# A track without a weight is a fault.
 touch $BOARD/drain
 expect "a track without a weight is a fault" wait_until 5 holds d2
-expect "d1 says which" problem d1 "d1 is less fit to hold VIP group web .0 of 1000.: track drain fails: $BOARD/drain is there"
+expect "d1 names the track" problem d1 "d1 is less fit to hold VIP group web .0 of 1000.: track drain fails: $BOARD/drain is there"
 expect "the other group stays" six_on d1
 rm $BOARD/drain
 expect "d1 takes part again" wait_until 20 holds d1
 
-# What IPVS leaves of packets for the VIP.
+# Packets for the VIP that IPVS does not handle.
 expect "d1 answers a ping" wait_until 5 pings
 rules 'priorities = { d1 = 200 }' 'accept = false'
 expect "packets for IPVS alone are applied" said on d1 lvs-agent apply "$SCRATCH/cluster.toml"
-expect "d1 does not answer a ping any more" wait_until 5 not pings
+expect "d1 does not answer a ping any longer" wait_until 5 not pings
 expect "clients are served" serves_client
 expect "the VIP has not moved" holds d1
 rules 'priorities = { d1 = 255 }' 'accept = false'
@@ -72,4 +74,4 @@ expect "an owner is applied" said on d1 lvs-agent apply "$SCRATCH/cluster.toml"
 expect "an owner answers a ping" wait_until 5 pings
 expect "its priority is 255" wait_until 5 priority_is 255
 expect_eq problems "$(problems d1)" ''
-expect "nobody panicked" no_panic
+expect "no agent panicked" no_panic

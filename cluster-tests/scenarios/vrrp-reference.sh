@@ -1,20 +1,23 @@
 #!/bin/bash
-# A client waits no longer when a VIP moves between an agent and keepalived, in either role, than when it moves between two keepalived: the master loses its power, comes back, is stopped, and is started. In version 2 over IPv4 without a password, as keepalived comes, and at the same time in version 3 over IPv6.
-# lab: --cluster none --timeout 1800 -- three pairs of routers, in each of which a silent master is followed after three seconds
+# A VIP move between an agent and keepalived, in either role, causes no longer an outage than
+# between two keepalived instances. The master loses power, returns, stops and starts. Runs
+# keepalived's default (VRRPv2 over IPv4, no password) and VRRPv3 over IPv6 together.
+# lab: --cluster none --timeout 1800 -- three router pairs, each with failovers of three seconds
 . "$(dirname "$0")/lib.sh"
 TIMES=${TIMES:-$(in_short 1 20)}
 . "$(dirname "$0")/lib/phases.sh"
 . "$(dirname "$0")/lib/keepalived.sh"
 . "$(dirname "$0")/lib/vrrp.sh"
 
-# group NAME ADDRESS PRIORITY SERVERS LINE…: a VIP group with a service, and with these lines in [vip.vrrp]. The servers are those of keepalived's users, without agents.
+# group NAME ADDRESS PRIORITY SERVERS LINE…: prints a VIP group with these lines in [vip.vrrp], and
+# a service. The servers are agentless, as with keepalived.
 group() {
   local n
   printf '%s\n' '[[vip]]' "name = \"$1\"" "addresses = [\"$2\"]" 'interface = "eth0"' '[vip.vrrp]' "priorities = { d1 = $3 }" "${@:5}" \
     '[[service]]' "name = \"$1\"" "vip = \"$1\"" 'port = 80' 'forward = "dr"' '[service.check]' 'type = "http"' 'interval = "1s"'
   for n in 1 2 3; do printf '%s\n' '[[service.server]]' "name = \"r$n\"" "address = \"$4$n\"" 'agentless = true'; done
 }
-# rules PRIORITY: d1 has it in both groups.
+# rules PRIORITY: gives d1 this priority in both groups.
 rules() {
   {
     group web "$VIP" "$1" 10.0.0.2 'vrid = 51' 'version = 2'
@@ -23,7 +26,8 @@ rules() {
 }
 answered_v6() { on c curl -sf -m 1 -o /dev/null "http://[$V6]/"; }
 
-# does STEP DIRECTOR PROGRAM: that program is keepalived, or the agent, which begins to run when its machine does.
+# does STEP DIRECTOR PROGRAM: runs a step for `keepalived` or `agent`. The agent starts at boot by
+# itself.
 does() {
   case $3.$1 in
   *.power_off) power-off "$2" ;;
@@ -35,17 +39,18 @@ does() {
   keepalived.start) keepalived_starts "$2" ;;
   esac
 }
-# moves PAIR MASTER PROGRAM: the master, whose priority is the higher one, loses the VIPs and takes them back, in both ways.
+# moves PAIR MASTER PROGRAM: the higher-priority router loses the VIPs and preempts again, by power
+# loss and by stop.
 moves() {
   local n step to
-  wait_until 10 six_on "$2" || give_up "$1: the VIP of IPv6 is not on $2"
+  wait_until 10 six_on "$2" || give_up "$1: the IPv6 VIP is not on $2"
   wait_until 10 answered_v6 || give_up "$1: clients are not answered over IPv6"
   for ((n = 1; n <= TIMES; n++)); do
     for step in power_off power_on stop start; do
       case $step in power_off | stop) to=$(other "$2") ;; *) to=$2 ;; esac
       start six on c probe http "http://[$V6]/" --every 5 --for 60
       takes "$step.$1" "$to" does $step "$2" "$3"
-      wait_until 5 six_on "$to" || give_up "$step.$1: the VIP of IPv6 does not follow to $to"
+      wait_until 5 six_on "$to" || give_up "$step.$1: the IPv6 VIP does not follow to $to"
       sleep 0.5
       end six || give_up "$step.$1: the probe of IPv6 was over before"
       join_line six
@@ -76,7 +81,8 @@ wait_until 10 holds d2 || give_up "keepalived does not become master"
 moves keepalived_master d2 keepalived
 expect_eq problems "$(problems d1)" ''
 
-# All three pairs have the same priorities, so that their figures are some milliseconds apart. A client asks every 5 ms.
+# All pairs use the same priorities, so their figures differ by a few milliseconds. The client sends
+# a request every 5 ms.
 TOLERANCE=25
 for step in power_off power_on stop start; do
   for way in '' .ipv6; do
@@ -85,4 +91,4 @@ for step in power_off power_on stop start; do
     for pair in agent_master keepalived_master; do summary $step.$pair$way - $most; done
   done
 done
-expect "nobody panicked" no_panic
+expect "no agent panicked" no_panic

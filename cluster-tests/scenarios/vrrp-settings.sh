@@ -1,13 +1,15 @@
 #!/bin/bash
-# An agent and keepalived go together with other settings than the defaults, in either role: intervals of 50 and 200 ms, preemption that is off or delayed, a MAC address of the virtual router's own. And keepalived as master of a VIP of IPv6 loses its power.
-# lab: --cluster none --timeout 1800 -- six settings, each of which takes another start of keepalived
+# An agent and keepalived interoperate in either role with non-default settings: 50 and 200 ms
+# intervals, disabled or delayed preemption, and a virtual MAC. Also covers power loss of a
+# keepalived IPv6 master.
+# lab: --cluster none --timeout 1800 -- six settings, each with a restart of keepalived
 . "$(dirname "$0")/lib.sh"
 TIMES=${TIMES:-$(in_short 1 20)}
 . "$(dirname "$0")/lib/phases.sh"
 . "$(dirname "$0")/lib/keepalived.sh"
 . "$(dirname "$0")/lib/vrrp.sh"
 speaks_v6 d1 && speaks_v6 d2
-# nothing_wrong: d1 has no problem, soon after it has come back.
+# nothing_wrong: expects d1 to report no problem within 10 s.
 has_none() { [ "$(status d1 '.problems | length')" = 0 ]; }
 nothing_wrong() { wait_until 10 has_none; expect_eq problems "$(problems d1)" ''; }
 
@@ -33,12 +35,12 @@ for ((n = 1; n <= TIMES; n++)); do
   expect "keepalived is master of IPv6, too" wait_until 10 six_on d2
   outage_of keepalived_dies.50ms $n $PERIOD 3 power-off d2
   holds d1 || give_up "the agent does not take over after 50 ms intervals"
-  expect "d1 has taken that of IPv6" wait_until 5 has_six d1
+  expect "d1 has taken the IPv6 VIP" wait_until 5 has_six d1
   comes_back d2
 done
 MORE_INSTANCES=$(instance_six 100)
 
-# Each of them leaves the other one the VIP, though it is better.
+# Without preemption, the higher priority leaves the VIP with the current master.
 AT_200MS=('  version 3' '  advert_int 0.2') PERIOD=200
 applied "no preemption" 'vrid = 51' 'interval = "200ms"' 'priorities = { d1 = 200 }' 'preempt = false'
 keepalived_joins 250 "${AT_200MS[@]}" '  nopreempt'
@@ -53,13 +55,14 @@ expect "d1 is better" wait_until 10 priority_is 254
 sleep 3
 expect "an agent that does not preempt leaves keepalived the VIP" holds d2
 
-# Or leaves it for a while.
+# Delayed preemption.
 applied "preemption after 5 s" 'vrid = 51' 'interval = "200ms"' 'priorities = { d1 = 254 }' 'preempt_delay = "5s"'
 sleep 2
 expect "the agent waits" holds d2
 expect "then it takes the VIP" wait_until 8 holds d1
 
-# keepalived wants the IP addresses in the checksum; from 2.2.8 on it has v3_checksum_as_v2 for those that leave them out, as RFC 9568 does.
+# keepalived includes the IP pseudo-header in the checksum. From 2.2.8 on, v3_checksum_as_v2 omits
+# it, as RFC 9568 does.
 applied "the checksum of RFC 9568" 'vrid = 51' 'interval = "200ms"' 'checksum = "message-only"' 'priorities = { d1 = 254 }'
 expect "keepalived gets another checksum" wait_until 5 grep -q 'Invalid VRRPv3 checksum' "$LVS_LAB_LOG/keepalived.d2.log"
 keepalived_stops
@@ -70,7 +73,8 @@ expect "keepalived waits" holds d1
 expect "then it takes the VIP" wait_until 8 holds d2
 keepalived_stops
 
-# keepalived's use_vmac. It joins multicast groups from that address, after which the switch looks for it there, so the agent takes it later: it announces the VIP.
+# keepalived's use_vmac joins multicast groups from the virtual MAC, so the switch learns that MAC
+# on its port. The agent therefore adopts the MAC afterwards, and announces the VIP.
 on d2 sysctl -qw net.ipv6.conf.default.disable_ipv6=0
 MORE_INSTANCES=$(instance_six 100 '  use_vmac')
 keepalived_joins 100 "${AT_200MS[@]}" '  use_vmac'
@@ -78,24 +82,24 @@ sleep 3
 SIX=('virtual_mac = true')
 applied "a MAC address of its own" 'vrid = 51' 'interval = "200ms"' 'priorities = { d1 = 200 }' 'virtual_mac = true'
 wait_until 10 holds d1 || give_up "d1 does not take the VIP with a MAC address of its own"
-expect "d1 has that of IPv6" wait_until 10 six_on d1
+expect "d1 has the IPv6 VIP" wait_until 10 six_on d1
 expect "the client learns the address" wait_until 10 is_virtual
 for ((n = 1; n <= TIMES; n++)); do
   outage_of agent_dies.use_vmac $n $PERIOD 3 power-off d1
   holds d2 || give_up "keepalived does not take over with use_vmac"
   expect_eq mac_of_keepalived "$(mac_of_vip)" $VIRTUAL
-  expect "keepalived has taken that of IPv6" wait_until 5 has_six d2
+  expect "keepalived has taken the IPv6 VIP" wait_until 5 has_six d2
   takes agent_comes_back.use_vmac d1 comes_back d1
   expect_eq mac_of_agent "$(mac_of_vip)" $VIRTUAL
-  expect "d1 has taken back that of IPv6" wait_until 10 six_on d1
+  expect "d1 has taken back the IPv6 VIP" wait_until 10 six_on d1
 done
 nothing_wrong
 
-# Three intervals, and the part of one that the priority leaves.
+# Three intervals plus the skew time.
 summary agent_dies.50ms - 200
 summary agent_comes_back.50ms - 50
 summary keepalived_dies.50ms - 180
 summary agent_dies.200ms - 625
 summary agent_dies.use_vmac - 740
 summary agent_comes_back.use_vmac - 50
-expect "nobody panicked" no_panic
+expect "no agent panicked" no_panic

@@ -1,6 +1,8 @@
 #!/bin/bash
-# A VIP group that is held by VRRP, with an agent and keepalived as its routers in either role: transitions take what they take between two keepalived, in version 3 over IPv4 and IPv6, and in version 2. Then two agents.
-# lab: --cluster none --timeout 1800 -- a master that is silent is followed after three seconds, in six settings
+# VRRP between an agent and keepalived, in either role: transitions take as long as between two
+# keepalived instances, with VRRPv3 over IPv4 and IPv6 and with VRRPv2. Then VRRP between two
+# agents.
+# lab: --cluster none --timeout 1800 -- failovers take three seconds each, in six settings
 . "$(dirname "$0")/lib.sh"
 TIMES=${TIMES:-$(in_short 1 20)}
 . "$(dirname "$0")/lib/phases.sh"
@@ -11,21 +13,22 @@ MORE_INSTANCES=$(instance_six 100)
 speaks_v6 d1 && speaks_v6 d2
 notes() { status d1 '.notes[]' | grep -qF -- "$1"; }
 
-# The agent is the better one: 3 intervals, and 156/256 of one for keepalived's priority of 100.
+# The agent has the higher priority. keepalived (priority 100) takes over after 3 + 156/256
+# intervals.
 rules 'vrid = 51' 'priorities = { d1 = 200 }'
 form-cluster --hosts d1,r1,r2,r3 "$SCRATCH/cluster.toml" || give_up "no cluster"
 wait_until 20 holds d1 || give_up "d1 does not become master"
-# Another virtual router on the same network disturbs nobody, and its id is noted.
+# An unrelated virtual router on the network is harmless, and status notes its ID.
 stranger_begins 53 '  version 3'
 keepalived_joins 100 '  version 3'
-expect "d1 has the VIP of IPv6, too" wait_until 10 six_on d1
+expect "d1 has the IPv6 VIP, too" wait_until 10 six_on d1
 for ((n = 1; n <= TIMES; n++)); do
   outage_of agent_dies $n 1000 6 power-off d1
   holds d2 || give_up "keepalived does not take over"
-  expect "keepalived has taken that of IPv6" wait_until 2 has_six d2
+  expect "keepalived has taken the IPv6 VIP" wait_until 2 has_six d2
   takes agent_comes_back d1 comes_back d1
 done
-expect "d1 has taken back that of IPv6" wait_until 5 six_on d1
+expect "d1 has taken back the IPv6 VIP" wait_until 5 six_on d1
 takes agent_stops d2 stop-agent d1
 takes agent_starts d1 start-agent d1
 expect "d1 is master, as r1 sees it" wait_until 5 vrrp_is r1 master
@@ -33,7 +36,7 @@ expect "another virtual router has its address" stranger_is_master
 expect "its id is noted" wait_until 5 notes "eth0 also has VRRP id 53, of 10.0.0.10"
 expect_eq problems "$(problems d1)" ''
 
-# keepalived is the better one: 56/256 for the agent's 200.
+# keepalived has the higher priority. The agent (priority 200) has a skew of 56/256 intervals.
 keepalived_stops
 takes keepalived_comes d2 keepalived_joins 250 '  version 3'
 expect "d1 is backup, as r1 sees it" wait_until 5 vrrp_is r1 backup
@@ -47,7 +50,7 @@ for ((n = 1; n <= TIMES; n++)); do
 done
 takes keepalived_stops d1 keepalived_stops
 
-# Of two groups that move together keepalived is better for one, and takes both.
+# keepalived has the higher priority for one of two synced groups, and takes both.
 rules 'vrid = 51' 'sync = "pair"' 'priorities = { d1 = 200 }'
 expect "groups that move together are applied" said on d1 lvs-agent apply "$SCRATCH/cluster.toml"
 expect "d1 keeps both" six_on d1
@@ -58,14 +61,14 @@ keepalived_stops
 expect "d1 takes both back" wait_until 5 six_on d1
 wait_until 5 holds d1 || give_up "d1 has only one of two groups that move together"
 
-# A router that has the same id for another address gets nothing, and is named.
+# A router with the same ID but other addresses is ignored and reported.
 stranger_ends
 stranger_begins 51 '  version 3'
 expect "a router with the same id and another address is named" wait_until 10 problem d1 "the VRRP router 10.0.0.10 on eth0 has the id 51 of VIP group web, and advertises other addresses"
 expect "d1 keeps the VIP beside it" holds d1
 stranger_ends
 
-# Version 2, with a password: a keepalived without it is none that counts, and is named.
+# VRRPv2 with a password. A keepalived without the password is ignored and reported.
 rules 'vrid = 51' 'version = 2' 'password = "secret"' 'priorities = { d1 = 200 }'
 expect "version 2 is applied" said on d1 lvs-agent apply "$SCRATCH/cluster.toml"
 stranger_begins 51 '  version 2'
@@ -91,7 +94,7 @@ for ((n = 1; n <= TIMES; n++)); do
   comes_back d2
 done
 
-# Where the network carries no multicast.
+# Unicast, for networks without multicast.
 rules 'vrid = 51' 'priorities = { d1 = 200 }' 'peers = ["10.0.0.11", "10.0.0.12"]'
 expect "unicast is applied" said on d1 lvs-agent apply "$SCRATCH/cluster.toml"
 keepalived_joins 100 '  version 3' '  unicast_src_ip 10.0.0.12' '  unicast_peer {' '    10.0.0.11' '  }'
@@ -109,7 +112,7 @@ for ((n = 1; n <= TIMES; n++)); do
   takes agent_comes_back.to_agent d1 comes_back d1
 done
 
-# Signed: who does not believe the other becomes master beside it.
+# Signed advertisements. A router that rejected them would become a second master.
 rules 'vrid = 51' 'priorities = { d1 = 200, d2 = 100 }' '[vip.vrrp.auth_hmac]' "keys = { 1 = \"hex:$(openssl rand -hex 32)\" }"
 expect "signed advertisements are applied" said on d1 lvs-agent apply "$SCRATCH/cluster.toml"
 outage_of one_of_two_agents_dies.signed 1 1000 6 power-off d1
@@ -117,7 +120,7 @@ holds d2 || give_up "d2 does not take over from d1, which signs"
 takes agent_comes_back.signed d1 comes_back d1
 expect_eq problems "$(problems d1)" ''
 
-# With the virtual router's own MAC address, what the client has learned stays right.
+# With a virtual MAC, the client's ARP entry stays valid across a failover.
 has_link() { on "$1" ip -o link show type macvlan | grep -q $VIRTUAL; }
 rules 'vrid = 51' 'virtual_mac = true' 'priorities = { d1 = 200, d2 = 100 }'
 expect "a MAC address of its own is applied" said on d1 lvs-agent apply "$SCRATCH/cluster.toml"
@@ -128,7 +131,7 @@ holds d2 || give_up "d2 does not take over with the virtual MAC address"
 expect_eq mac_after_take_over "$(mac_of_vip)" $VIRTUAL
 takes agent_comes_back.virtual_mac d1 comes_back d1
 expect_eq mac_when_it_is_back "$(mac_of_vip)" $VIRTUAL
-expect "d2 has no link with it any more" wait_until 5 not has_link d2
+expect "d2 has no link with it any longer" wait_until 5 not has_link d2
 expect_eq problems "$(problems d1)" ''
 
 summary agent_dies - 3625
@@ -150,4 +153,4 @@ summary one_of_two_agents_dies.signed - 3625
 summary agent_comes_back.signed - 20
 summary one_of_two_agents_dies.virtual_mac - 3625
 summary agent_comes_back.virtual_mac - 20
-expect "nobody panicked" no_panic
+expect "no agent panicked" no_panic

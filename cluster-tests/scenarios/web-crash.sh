@@ -1,5 +1,6 @@
 #!/bin/bash
-# The web server on r1 crashes: isolated on both directors within 2 s, connections to others untouched, back after recovery.
+# r1's web server crashes. It is out of rotation on both directors within 2 s, connections to other
+# servers are unaffected, and it returns after recovery.
 # lab: --gate --both-kernels
 . "$(dirname "$0")/lib.sh"
 
@@ -29,8 +30,8 @@ expect "r1 is back on both directors" wait_until 10 both sends_to r1
 now_ms now
 figure recovery_ms $((now - recovery))
 said on d1 lvs-agent explain r1
-expect "explain says since when it is up" grep -qE 'changed +[0-9a-z ]+ ago, [^ ]+: is up \([0-9] of 3 checkers: ' "$SCRATCH/said"
-expect "explain says why it was down" grep -qE ' ago, [^ ]+: is down \(' "$SCRATCH/said"
+expect "explain shows since when it is up" grep -qE 'changed +[0-9a-z ]+ ago, [^ ]+: is up \([0-9] of 3 checkers: ' "$SCRATCH/said"
+expect "explain reports why it was down" grep -qE ' ago, [^ ]+: is down \(' "$SCRATCH/said"
 start after on c probe http "http://$VIP/" --every 10 --for 2
 join_line after
 expect_eq failed_after_recovery "$(value failed "$LINE")" 0

@@ -1,15 +1,18 @@
 #!/bin/bash
-# A web server behind TLS is told when a service has lost its quorum and when it has it again, but only by a certificate of the CA and the name that agent.toml means; so is a script on each director.
+# An HTTPS webhook is notified when a service loses and regains its quorum, but only if its
+# certificate has the configured CA and the right name. A script on each director is notified too.
 . "$(dirname "$0")/lib.sh"
 . "$(dirname "$0")/lib/notify.sh"
 
-# Certificates: right is what r1 trusts, stranger is of a CA that it does not know, elsewhere is another machine's.
+# Certificates: `right` is valid, `stranger` is from an unknown CA, and `elsewhere` is for another
+# address.
 make_certificates() {
   ca ours && ca theirs && certificate right ours "$(address c)" && certificate stranger theirs "$(address c)" && certificate elsewhere ours 10.0.0.99
 }
 make_certificates 2>"$SCRATCH/openssl" || give_up "openssl makes no certificates: $(cat "$SCRATCH/openssl")"
 
-# The client runs the web server: openssl speaks TLS, one connection after the other, and what it has read is answered here.
+# The client hosts the webhook. openssl terminates TLS, one connection at a time, and this script
+# answers the requests.
 cat >$BOARD/receiver <<'SCRIPT'
 use IPC::Open2;
 my ($board, $name) = @ARGV;
@@ -34,13 +37,13 @@ receive_as() { on c perl $BOARD/receiver $BOARD "$1" 2>>"$SCRATCH/openssl" & REC
 stop_receiving() { kill $RECEIVER && wait_until 5 not listens 8443; }
 posted() { jq -r '.kind + " " + .subject' $BOARD/posts 2>/dev/null | tr '\n' ','; }
 has_posted() { [ "$(posted)" = "$1" ]; }
-# What the node that tells says of the receiver.
+# True if the notifying node reports this delivery error.
 troubled() { problem r1 "cannot notify https://10.0.0.10:8443/…: ${1:-}"; }
 
 expect "the cluster serves" wait_until 20 serves
 setting r1 '[[notify]]' 'url = "https://10.0.0.10:8443/hook"' "ca = \"$BOARD/ours.pem\"" 'kinds = ["service"]'
 expect "r1's agent is restarted with a webhook" restart r1
-# Each director has a script of its own, as for keepalived's quorum_up and quorum_down.
+# Each director runs its own script, like keepalived's quorum_up and quorum_down.
 echo 'lvs-notify:x:963:964::/nonexistent:/usr/sbin/nologin' >>/etc/passwd
 chmod 1777 $BOARD
 for host in d1 d2; do
@@ -74,17 +77,17 @@ expect "each director runs its script" wait_until 10 ran "d1 service-short,d2 se
 said on d1 lvs-agent status
 expect "status names the service" problem d1 "http.*have weight 0 of 3 together, and its quorum is 2"
 
-expect "a certificate of an unknown CA is refused, and status says so" wait_until 20 troubled "TLS: .*(UnknownIssuer|unknown issuer)"
+expect "a certificate of an unknown CA is refused, and status reports it" wait_until 20 troubled "TLS: .*(UnknownIssuer|unknown issuer)"
 status r1 '.problems[]'
 stop_receiving
 receive_as elsewhere
-expect "one for another address is refused, and status says so" wait_until 60 troubled "TLS: .*(NotValidForName|not valid for name)"
+expect "one for another address is refused, and status reports it" wait_until 60 troubled "TLS: .*(NotValidForName|not valid for name)"
 status r1 '.problems[]'
-expect_eq "what was posted until then" "$(posted)" ""
+expect_eq "posts so far" "$(posted)" ""
 stop_receiving
 receive_as right
 expect "with the right one the event is delivered" wait_until 90 has_posted "service-short http,"
-expect "status has nothing to say of it any more" wait_until 5 not troubled
+expect "status no longer reports the receiver" wait_until 5 not troubled
 
 start-web r1
 start-web r2
@@ -93,7 +96,7 @@ expect "r2 is up" wait_until 10 is_found r2 up
 sleep 1
 expect_eq "events with two servers, which is the quorum" "$(told | wc -l)" 1
 start-web r3
-expect "the webhook is told that the service has enough again" wait_until 20 has_posted "service-short http,service-restored http,"
+expect "the webhook gets service-restored" wait_until 20 has_posted "service-short http,service-restored http,"
 expect "so do the scripts of both directors, once each" wait_until 10 ran "d1 service-restored,d1 service-short,d2 service-restored,d2 service-short,"
 jq -r .text $BOARD/posts
 kill $RECEIVER

@@ -1,5 +1,6 @@
 #!/bin/bash
-# No worker can start on any node for a minute, so that every guard is alone for longer than its patience: no request fails, no VIP moves.
+# No worker can start on any node for up to a minute, which is longer than the guards' grace period.
+# No request fails, and no VIP moves.
 . "$(dirname "$0")/lib.sh"
 
 log=/var/lib/lvs-agent/raft.redb
@@ -9,7 +10,7 @@ start probe on c probe http "http://$VIP/" --every 5 --for 80
 start watch watch-holders --every 20 --arp-every 500 --for 80
 workers() { local host && for host in d1 d2 r1 r2 r3; do agent-pids "$host" | awk '$1 == "worker" { print $2 }'; done; }
 for host in d1 d2 r1 r2 r3; do
-  # A folder in its place: no worker can open that.
+  # Replace the Raft log with a directory, so that no worker can open it.
   on "$host" sh -c "mv $log $log.away && mkdir $log" || give_up "the log of $host stays"
 done
 workers | xargs kill -9

@@ -1,13 +1,15 @@
 #!/bin/bash
-# Five machines: two directors, two real servers, a client that asks all the time, while each is rebooted, loses its power, is upgraded, in turn.
+# Two directors and two real servers are rebooted, powered off and upgraded in turn, under
+# continuous client traffic.
 . "$(dirname "$0")/lib.sh"
 DIRECTORS='d1 d2' SERVERS='r1 r2' NODES='d1 d2 r1 r2'
-# Longest waits of a client: in order, nobody waits longer than a request takes; without warning, a lease (lan 300 ms, wan 2 s) and an election of the holder.
+# Expected outages: none for an orderly shutdown, and one lease (lan 300 ms, wan 2 s) plus the
+# takeover for a power loss.
 if [ "$VM_ACCEL" = tcg ]; then TIMING=wan MARK='(emulated, timing wan)' EVERY=100; else TIMING=lan MARK='' EVERY=20; fi
 PATIENCE=5000
 OUTAGE_MAX=$((500 * SLOW + (SLOW > 1 ? 5000 : 0)))
 
-# part NAME: whether this part of the story was asked for (scripts/vm-test --parts); all are, unless some are named.
+# part NAME: true if this part is selected (scripts/vm-test --parts). By default all are.
 part() { [ -z "${VM_PARTS:-}" ] || [[ ",$VM_PARTS," == *",$1,"* ]]; }
 
 roles() { case $1 in d*) echo director ;; r*) echo real-server ;; esac; }
@@ -15,15 +17,15 @@ partner() { if [ "$1" = d1 ]; then echo d2; else echo d1; fi; }
 all_in() { [ "$(pool "$1")" = "$SERVERS" ]; }
 settled() { local name && for name in $NODES; do hears_all "$name" 4 || return 1; done; held && all_in d1 && all_in d2; }
 settle() { POLL=1 wait_until $((60 * SLOW)) settled || { status d1 . >"$VM_WORK/status.d1"; verdict no "everybody is back: heard $(status d1 '[.nodes[] | select(.reachable) | .name] | join(" ")'), in $(pool d1) and $(pool d2), held by $(holder | tr '\n' ' ')"; }; }
-# asked NAME CMD…: runs CMD while the client asks; leaves the probe's line in $LINE.
+# asked NAME CMD…: runs CMD under client traffic, and leaves the probe's output in $LINE.
 asked() {
   local name=$1
-  # Not by a function: what ends the probe must reach the program itself.
+  # Run the binary directly, not through a function, so that SIGTERM reaches it.
   start probe "$VM_LAB" probe http "http://$VIP/" --every "$EVERY" --timeout "$PATIENCE" --for 3600 --log "$VM_WORK/probe.$name"
   sleep 2
   "${@:2}"
   sleep $((2 + SLOW / 2))
-  expect "the client asked all the time ($name)" end probe
+  expect "the probe was still running ($name)" end probe
   join_line probe
   figure "failed.$name" "$(value failed "$LINE")"
   figure "longest_wait_ms.$name" "$(value outage_ms "$LINE")"
@@ -54,14 +56,14 @@ expect "plan" said on d1 lvs-agent plan /var/tmp/cluster.toml
 expect "apply" said on d1 lvs-agent apply --strict /var/tmp/cluster.toml
 expect "the cluster serves" settle
 said on r2 lvs-agent status
-expect "export gives the rules back" on d2 sh -c 'lvs-agent export >/var/tmp/exported.toml && lvs-agent plan --exit-code /var/tmp/exported.toml'
+expect "export reproduces the configuration" on d2 sh -c 'lvs-agent export >/var/tmp/exported.toml && lvs-agent plan --exit-code /var/tmp/exported.toml'
 expect "a token for later" said on d2 lvs-agent token create --roles real-server
 expect "all tokens are revoked" said on d2 sh -c 'for id in $(lvs-agent token list --json | jq -r ".[].id"); do lvs-agent token revoke "$id" || exit; done'
 asked at-rest sleep 10
 expect_eq "failed at rest" "$(value failed "$LINE")" 0
 
 if part reboots; then
-  step "Each machine is rebooted, in order, while the client asks."
+  step "Each machine is rebooted in turn, under traffic."
   for name in r1 r2 "$(partner "$(holder)")" "$(holder)"; do
     asked "reboot-$name" reboot_of "$name"
     expect_eq "failed while $name was rebooted" "$(value failed "$LINE")" 0
@@ -143,26 +145,26 @@ if part upgrade && [ -n "$VM_DEB_NEXT" ]; then
 fi
 
 if part late; then
-  step "r2 boots while nobody gives it an address."
+  step "r2 boots without a DHCP server."
   on r2 systemctl poweroff 2>/dev/null
   forget r2
   wait "${QEMU[r2]}" 2>/dev/null
   kill -STOP "$DNSMASQ"
   : >"$VM_WORK/r2.console"
   power_on r2
-  # The prompt of the console is there once everything has been started that needs no network.
+  # The login prompt appears once everything that needs no network has started.
   POLL=1 wait_until $((90 * SLOW)) grep -q ' login:' "$VM_WORK/r2.console"
-  expect "the others do not hear r2" hears_all d1 3
+  expect "r2 is unreachable" hears_all d1 3
   kill -CONT "$DNSMASQ"
   up r2
   settle
   figure back_after_late_address_ms "$WAITED"
-  expect "r2 said what it waited for" on r2 sh -c 'journalctl -q -b -u lvs-agent -o cat --no-pager | grep -q "waiting for this node.s address"'
+  expect "r2 logged that it waited for its address" on r2 sh -c 'journalctl -q -b -u lvs-agent -o cat --no-pager | grep -q "waiting for this node.s address"'
   expect_eq "restarts of its service" "$(on r2 systemctl show lvs-agent -p NRestarts --value)" 0
 fi
 
 if part clock; then
-  step "r2 boots with a clock of years ago, which is set right later."
+  step "r2 boots with its clock years behind, and the clock is corrected later."
   on r2 systemctl poweroff 2>/dev/null
   forget r2
   wait "${QEMU[r2]}" 2>/dev/null
@@ -174,14 +176,14 @@ if part clock; then
 fi
 
 if part purge; then
-  step "A real server leaves the cluster, and its package is purged, while the client asks."
+  step "A real server leaves the cluster and its package is purged, under traffic."
   purge_of() { on "$1" lvs-agent leave >"$VM_WORK/purge.$1" 2>&1 && on "$1" apt-get purge -y -q lvs-agent >>"$VM_WORK/purge.$1" 2>&1; }
   asked "remove-r1" purge_of r1
   expect_eq "failed while r1 was taken out" "$(value failed "$LINE")" 0
   expect_eq "the VIP on lo of r1" "$(on r1 ip -o addr show dev lo | grep -c "$VIP")" 0
 fi
 
-step "Journals: no panic; what was warned of is in $VM_WORK."
+step "Checking the journals for panics. Copies are in $VM_WORK."
 for name in $NODES; do
   on "$name" journalctl -q -u lvs-agent -o cat --no-pager >"$VM_WORK/journal.$name" 2>/dev/null
   expect "no panic on $name" not grep -q 'panicked at' "$VM_WORK/journal.$name"

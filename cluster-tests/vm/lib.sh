@@ -1,8 +1,11 @@
-# Sourced by the stories of scripts/vm-test: virtual machines on one LAN, in a network namespace of their own.
+# Library for the tests of scripts/vm-test: virtual machines on one LAN, in a private network
+# namespace.
 # shellcheck shell=bash
 #
-# scripts/vm-test gives $VM_WORK (scratch folder), $VM_IMAGE (disk image), $VM_ACCEL (kvm, tcg), $VM_KEY (ssh key), $VM_DEB and $VM_DEB_NEXT (packages),
-# $VM_CPUS. The story runs in the LAN's namespace; this machine is 10.77.0.1 there, and the client. Figures and expectations are those of the lab's scenarios.
+# scripts/vm-test sets $VM_WORK (scratch directory), $VM_IMAGE (disk image), $VM_ACCEL (kvm or tcg),
+# $VM_KEY (ssh key), $VM_DEB and $VM_DEB_NEXT (packages) and $VM_CPUS. The test runs in the LAN's
+# namespace, where this machine is the client at 10.77.0.1. Figures and checks come from the
+# scenario library.
 # shellcheck source=../scenarios/lib.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../scenarios/lib.sh"
 
@@ -12,14 +15,14 @@ declare -A QEMU=()
 now_ms BEGIN
 step() { local now && now_ms now && printf '\n[%4d s] %s\n' $(((now - BEGIN) / 1000)) "$*"; }
 
-# What an emulated machine does takes so many times as long.
+# Factor for timeouts on emulated machines.
 SLOW=$(if [ "$VM_ACCEL" = tcg ]; then echo 10; else echo 1; fi)
 
-# place NAME: its address, which the DHCP server gives to its MAC. c is this machine.
+# place NAME: prints the address that DHCP assigns to it. c is this machine.
 place() { case $1 in c) echo $NETWORK.1 ;; d*) echo "$NETWORK.$((10 + ${1#d}))" ;; r*) echo "$NETWORK.$((20 + ${1#r}))" ;; *) return 1 ;; esac; }
 mac() { printf '52:54:00:77:00:%02x' "$(place "$1" | cut -d . -f 4)"; }
 
-# lan NAME…: the LAN's bridge, and a DHCP server that knows these machines.
+# lan NAME…: creates the bridge, and a DHCP server for these machines.
 lan() {
   local name hosts=()
   ip link set lo up
@@ -30,10 +33,10 @@ lan() {
   DNSMASQ=$!
 }
 
-# disk NAME: a fresh disk for a machine.
+# disk NAME: creates a fresh disk.
 disk() { qemu-img create -q -f qcow2 -F qcow2 -b "$VM_IMAGE" "$VM_WORK/$1.qcow2"; }
 
-# power_on NAME [QEMU OPTION…]: starts the machine with the disk that it has.
+# power_on NAME [QEMU OPTION…]: boots the machine from its disk.
 power_on() {
   local name=$1
   shift
@@ -45,12 +48,12 @@ power_on() {
     >"$VM_WORK/$name.qemu" 2>&1 &
   QEMU[$name]=$!
 }
-# power_cut NAME: gone at once.
+# power_cut NAME: kills the machine.
 power_cut() { kill -9 "${QEMU[$1]}" && wait "${QEMU[$1]}" 2>/dev/null; unset "QEMU[$1]"; }
 
 SSH=(-F /dev/null -i "$VM_KEY" -l vagrant -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null -o LogLevel=ERROR -o ConnectTimeout=10 -o ServerAliveInterval=5
   -o ServerAliveCountMax=6 -o ControlMaster=auto -o "ControlPath=$VM_WORK/ssh-%h" -o ControlPersist=600)
-# on NAME CMD…: as root.
+# on NAME CMD…: runs CMD as root.
 on() {
   local name=$1
   shift
@@ -62,21 +65,21 @@ copy_to() { # NAME FILE: into /var/tmp, which survives a reboot
 
 reached() { ssh "${SSH[@]}" "$(place "$1")" true 2>/dev/null; }
 boot_id() { on "$1" cat /proc/sys/kernel/random/boot_id; }
-# is_up NAME [BOOT]: it can be logged in to, and has booted again since BOOT.
+# is_up NAME [BOOT]: true if ssh works and the boot ID differs from BOOT.
 is_up() { reached "$1" && [ "$(boot_id "$1")" != "${2:-}" ]; }
-up() { # NAME… [BOOT of the one machine]
+up() { # NAME…: waits until they have booted
   local name
   for name in "$@"; do POLL=1 wait_until $((90 * SLOW)) is_up "$name" || give_up "$name does not boot: $(tail -c 300 "$VM_WORK/$name.console")"; done
 }
-# called NAME…: each machine has its name, as its installation would have given it.
+# called NAME…: sets each machine's host name.
 called() {
   local name
   for name in "$@"; do on "$name" sh -c "echo $name >/etc/hostname && hostname $name && sed -i 's/^127.0.1.1 .*/127.0.1.1 $name/' /etc/hosts"; done
 }
-# A connection that lived through the machine's end is of no use.
+# Closes the shared ssh connection, which is dead after a reboot.
 forget() { ssh "${SSH[@]}" -O exit "$(place "$1")" 2>/dev/null || true; }
 
-reboot_of() { # NAME: in order, and until it can be logged in to again
+reboot_of() { # NAME: reboots cleanly and waits for ssh
   local boot
   boot=$(boot_id "$1")
   on "$1" systemctl reboot 2>/dev/null
@@ -84,7 +87,7 @@ reboot_of() { # NAME: in order, and until it can be logged in to again
   POLL=1 wait_until $((120 * SLOW)) is_up "$1" "$boot"
 }
 
-# What scenarios ask of a host. There, `holder` is a verb of the lab.
+# Equivalents of the lab's `holder` command and the scenario helpers.
 holder() {
   local name
   for name in $DIRECTORS; do
@@ -96,7 +99,7 @@ hears_all() { [ "$(status "$1" '[.nodes[] | select(.reachable)] | length')" = "$
 pool() { status "$1" '[.services[].servers[] | select(.state == "in") | .name] | sort | join(" ")'; }
 serves() { curl -s -o "$SCRATCH/page" -m $((2 + SLOW / 5)) "http://$VIP/"; }
 
-# journal NAME: what the agent's journal has of warnings and worse, since this boot.
+# journal NAME: prints the agent's warnings and errors since this boot.
 journal() { on "$1" journalctl -q -b -u lvs-agent -o cat --no-pager | grep -E ' (WARN|ERROR) ' || on "$1" journalctl -q -b -u lvs-agent -p warning -o cat --no-pager; }
 
 down() {

@@ -1,9 +1,11 @@
 #!/bin/bash
-# One machine from an empty Debian to a purge: what a person does, what the agent says, what is left.
+# One machine from a fresh Debian to a purge: installation, configuration, reboot, removal, and what
+# is left behind.
 . "$(dirname "$0")/lib.sh"
 DIRECTORS=d1
 
-# What a purge must leave as it was: files, addresses, settings, IPVS, users, units. Without what Debian itself writes at any installation.
+# Prints the state that a purge must restore: files, addresses, sysctls, IPVS, users and units.
+# Omits what Debian writes on any installation.
 picture() {
   on d1 sh -c '
     find / -xdev \( -path /proc -o -path /sys -o -path /run -o -path /tmp -o -path /var/log -o -path /var/cache -o -path /var/lib/dpkg -o -path /var/lib/apt -o -path /var/lib/systemd -o -path /var/tmp -o -path "/root*" -o -path "/home*" \) -prune -o -type f -printf "%p %m %s\n" -o -type l -printf "%p %l\n" -o -type d -printf "%p/ %m\n" | grep -v -e "^/etc/\(passwd\|group\|shadow\|gshadow\)-* " -e "^/etc/\.pwd\.lock" -e /lost+found -e "^/etc/ld.so.cache" | sort
@@ -22,7 +24,7 @@ step "The machine boots."
 up d1
 called d1
 figure boot_ms "$WAITED"
-# The module is loaded before the picture: it brings settings of its own, which stay as long as it does.
+# Load the module first: its sysctls exist for as long as it is loaded.
 on d1 modprobe ip_vs
 copy_to d1 "$VM_DEB"
 deb=/var/tmp/$(basename "$VM_DEB")
@@ -31,19 +33,19 @@ picture >"$VM_WORK/before"
 step "The package is installed. It starts nothing."
 expect "the package is installed" said on d1 env DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends "$deb"
 expect_eq "the service" "$(on d1 systemctl is-enabled lvs-agent; on d1 systemctl is-active lvs-agent)" $'disabled\ninactive'
-refused "a node that nobody configured" "lvs-agent configure" on d1 lvs-agent run
+refused "an unconfigured node" "lvs-agent configure" on d1 lvs-agent run
 on d1 systemctl start lvs-agent 2>/dev/null
-expect_eq "the service, started unconfigured, is tried again" "$(on d1 systemctl show lvs-agent -p NRestarts --value)" 0
-expect "its status says what to do" on d1 sh -c 'journalctl -u lvs-agent -o cat --no-pager | grep -q "lvs-agent configure"'
+expect_eq "restarts of the unconfigured service" "$(on d1 systemctl show lvs-agent -p NRestarts --value)" 0
+expect "its status reports what to do" on d1 sh -c 'journalctl -u lvs-agent -o cat --no-pager | grep -q "lvs-agent configure"'
 on d1 systemctl reset-failed lvs-agent
-# That was meant to be logged as an error; what comes from here on is not.
+# That error was expected. Later ones are not.
 now=$(on d1 date +%s)
 
 step "configure, init: two commands."
 expect "configure" said on d1 lvs-agent configure --roles director
 expect_eq "the service" "$(on d1 systemctl is-enabled lvs-agent; on d1 systemctl is-active lvs-agent)" $'enabled\nactive'
 expect_eq "its name" "$(status d1 .self)" d1
-expect_eq "the service that ends first when the machine goes down" "$(on d1 systemctl is-active lvs-agent-withdraw)" active
+expect_eq "the unit that withdraws the node at shutdown" "$(on d1 systemctl is-active lvs-agent-withdraw)" active
 expect "init" said on d1 lvs-agent init
 interface=$(on d1 ip -o route get $NETWORK.1 | sed -n 's/.* dev \([^ ]*\).*/\1/p')
 sed -e "s/10\.0\.0\.100/$VIP/; s/^interface = .*/interface = \"$interface\"/" -e "s/10\.0\.0\./$NETWORK./" "$VM_ROOT/cluster-tests/cluster.toml" >"$VM_WORK/cluster.toml"
@@ -60,7 +62,7 @@ warnings=$(on d1 journalctl -q -u lvs-agent -o cat --no-pager --since "@$now" | 
 expect_eq "warnings in the journal" "$warnings" ""
 expect "man pages are there" on d1 sh -c 'ls /usr/share/man/man8/lvs-agent.8.gz /usr/share/man/man5/agent.toml.5.gz /usr/share/man/man5/cluster.toml.5.gz || grep -rq path-exclude=/usr/share/man /etc/dpkg'
 
-step "systemd-networkd is restarted; what it did not set it may remove."
+step "systemd-networkd is restarted, which may remove foreign addresses."
 on d1 systemctl restart systemd-networkd
 expect "the VIP is back, or was never gone" wait_until $((5 * SLOW)) holds d1
 figure networkd_restart_ms "$WAITED"
@@ -97,7 +99,7 @@ step "The package is purged: nothing is left."
 expect "the package is purged" said on d1 apt-get purge -y -q lvs-agent
 picture >"$VM_WORK/after"
 diff "$VM_WORK/before" "$VM_WORK/after" >"$VM_WORK/left"
-expect_eq "what a purge leaves" "$(cat "$VM_WORK/left")" ""
+expect_eq "leftovers after the purge" "$(cat "$VM_WORK/left")" ""
 
 step "The same without a package: scripts/install, and its --purge."
 # shellcheck disable=SC2046 # the folder, or nothing
@@ -108,10 +110,10 @@ expect "configure" said on d1 lvs-agent configure --roles director
 expect "init" said on d1 lvs-agent init
 expect "apply" said on d1 lvs-agent apply /var/tmp/cluster.toml
 expect "d1 holds the VIP on $interface" wait_until $((10 * SLOW)) holds d1
-expect "it is installed again, while it runs, and alone refuses to be replaced" not said on d1 /opt/lvs-agent/scripts/install --program /opt/lvs-agent/bin/lvs-agent
+expect "reinstalling refuses to restart the only node" not said on d1 /opt/lvs-agent/scripts/install --program /opt/lvs-agent/bin/lvs-agent
 expect_eq "holder" "$(holder)" d1
 expect "it is purged" said on d1 /opt/lvs-agent/scripts/install --purge
 on d1 rm -rf /opt/lvs-agent
 picture >"$VM_WORK/after"
 diff "$VM_WORK/before" "$VM_WORK/after" >"$VM_WORK/left"
-expect_eq "what scripts/install --purge leaves" "$(cat "$VM_WORK/left")" ""
+expect_eq "leftovers after scripts/install --purge" "$(cat "$VM_WORK/left")" ""

@@ -1,9 +1,11 @@
-# Sourced after lib.sh by scenarios in which agents hear each other over a LAN of their own (eth1, 10.0.1.x), while clients, VIP and servers are on eth0. The lab
-# is brought up with --cluster none --real-servers 6: r1 to r3 are witnesses, which vote, r4 to r6 serve without an agent.
+# Library for scenarios whose agents use a separate LAN (eth1, 10.0.1.x), with clients, VIP and
+# servers on eth0. Source it after lib.sh, and use --cluster none --real-servers 6. r1 to r3 are
+# voting witnesses; r4 to r6 are agentless servers.
 # shellcheck shell=bash
 
 agents_address() { echo "10.0.1.$(address "$1" | sed 's/.*[.]//')"; }
-# The port of a host at the agents' switch: open or shut. The cable stays as it is, so that nobody is told.
+# port open|shut HOST: enables or blocks the host's port on the agents' switch. The carrier stays
+# up, so the host does not notice.
 port() { bridge link set dev "$2-1" state "$([ "$1" = shut ] && echo 0 || echo 3)"; }
 agents_cut() { local host && for host in "$@"; do port shut "$host"; done; }
 agents_heal() { local host && for host in d1 d2 r1 r2 r3; do port open $host; done; }
@@ -37,14 +39,15 @@ three_answers() { local n && for n in 1 2 3; do on c curl -sf -m 0.5 -o /dev/nul
 five_vote() { [ "$(status d1 '.cluster.voters | sort | join(" ")')" = "d1 d2 r1 r2 r3" ]; }
 
 mode_is() { [ "$(status "$1" '.vips[0].mode')" = "$2" ]; }
-# watching SECONDS: requests every 5 ms; both directors' kernels, and who answers ARP, every 2 ms.
+# watching SECONDS: sends a request every 5 ms, and samples both kernels and ARP every 2 ms.
 watching() {
   start probe on c probe http "http://$VIP/" --every 5 --for "$1" --timeout 200
   start watch watch-holders --every 2 --arp-every 2 --for "$1" --log "$LVS_LAB_LOG/watch.log"
 }
 
-# without_agents_network NAME PHASE HOST…: after a second and PHASE ms, so that renewals are met at other points, the ports of these hosts at the agents' switch are shut for a while: the VIP is served within 1.5 s by one director, and there
-# is one MAC at every sample, then and when they are open again; nothing moves then.
+# without_agents_network NAME PHASE HOST…: blocks these hosts on the agents' switch, then unblocks
+# them. PHASE (ms) shifts the fault relative to lease renewals. One director must serve the VIP
+# within 1.5 s, one MAC must answer at every sample, and the VIP must not move on recovery.
 without_agents_network() {
   local name=$1 phase=$2 first second && shift 2
   first=$(holder)
@@ -61,8 +64,8 @@ without_agents_network() {
   figure "failed_requests_$name" "$(value failed "$LINE")"
   second=$(holder)
   figure "moved_$name" "$([ "$first" = "$second" ] && echo 0 || echo 1)"
-  expect "$name: one director holds the vip" held
-  expect "$name: $second says that it does so by fallback" mode_is "$second" fallback
+  expect "$name: one director holds the VIP" held
+  expect "$name: $second reports that it does so in fallback mode" mode_is "$second" fallback
   expect "$name: so does its log" logged "vip taken by fallback" "$second"
   watching 8
   sleep "1.$(printf %03d $((phase * 3)))"

@@ -1,8 +1,9 @@
-# Sourced by scenarios with many VIP groups: three directors (d1, d2, r1), two more voters, groups of four addresses and no services.
+# Library for scenarios with many VIP groups: three directors (d1, d2, r1), two more nodes, and
+# groups of four addresses without services.
 # shellcheck shell=bash
 
 DIRECTORS=(d1 d2 r1)
-# groups N: a cluster file of so many groups. There is no VIP of another scenario in it.
+# groups N: prints a cluster file with N groups, which does not include $VIP.
 groups() {
   local group address list
   for ((group = 0; group < $1; group++)); do
@@ -11,11 +12,12 @@ groups() {
     printf '[[vip]]\nname = "g%d"\naddresses = [%s]\ninterface = "eth0"\n' "$group" "${list%, }"
   done
 }
-# held_by HOST…: the addresses of groups that are on their interfaces, one a line.
+# held_by HOST…: prints the group addresses on these hosts, one per line.
 held_by() { local host && for host in "$@"; do ip -n "$host" -o -4 addr show dev eth0 | awk '$4 ~ "^10[.]0[.][1-9][.]" { sub("/.*", "", $4); print $4 }'; done; }
-# all_held N HOST…: the hosts have the addresses of N groups.
+# all_held N HOST…: true if the hosts have all addresses of N groups.
 all_held() { [ "$(held_by "${@:2}" | sort -u | wc -l)" = $((4 * $1)) ]; }
-# directors_form: the cluster, with one group. Not by form-cluster, which looks at IPVS: groups without services are held on any kernel.
+# directors_form: forms the cluster with one group. It avoids form-cluster, which reads IPVS, so
+# that it works on any kernel.
 directors_form() {
   local host token
   has_roles r1 director
@@ -28,7 +30,7 @@ directors_form() {
   POLL=0.25 wait_until 60 five_vote || give_up "not all five vote"
 }
 five_vote() { [ "$(status d2 '[([.nodes[] | select(.reachable)] | length), (.cluster.voters | length), .cluster.quorum] | @csv')" = '5,5,true' ]; }
-# there_are N: so many groups from now on, and each is held.
+# there_are N: applies N groups and waits until all are held.
 there_are() {
   groups "$1" >"$SCRATCH/groups.toml"
   on d1 lvs-agent apply "$SCRATCH/groups.toml" >"$SCRATCH/applied" 2>&1 || { cat "$SCRATCH/applied" && give_up "$1 groups are not applied"; }

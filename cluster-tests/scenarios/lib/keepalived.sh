@@ -1,8 +1,10 @@
-# Sourced by scenarios that measure keepalived beside the agent, on the same hosts, before there is a cluster: d1 (priority 150) and d2 (100).
+# Library for measuring keepalived on the same hosts, before a cluster is formed: d1 has priority
+# 150, d2 has 100.
 # shellcheck shell=bash
 GLOBAL_DEFS=()
 
-# keepalived_begins LINE…: both run with these lines in their VRRP instance, and the VIP is on d1. The real servers are set up by hand, as its users do.
+# keepalived_begins LINE…: starts keepalived on both directors with these lines in the VRRP
+# instance, and waits for the VIP on d1. The real servers are configured manually.
 keepalived_begins() {
   local host
   KEEPALIVED=("$@") BEAT=vrrp
@@ -14,7 +16,8 @@ keepalived_begins() {
   for host in d1 d2; do keepalived_starts $host; done
   keepalived_serves
 }
-# keepalived_starts HOST: with what keepalived_begins was given, $PRIORITY where that is set, $MORE_INSTANCES, in which @priority is the same one, and the lines $GLOBAL_DEFS.
+# keepalived_starts HOST: uses the lines given to keepalived_begins, $PRIORITY if set, $GLOBAL_DEFS,
+# and $MORE_INSTANCES with @priority substituted.
 keepalived_starts() {
   local priority=150 more=${MORE_INSTANCES:-}
   [ "$1" = d1 ] || priority=100
@@ -29,7 +32,7 @@ keepalived_starts() {
     -c "$SCRATCH/keepalived.$1.check" >>"$LVS_LAB_LOG/keepalived.$1.log" 2>&1 &
   disown
 }
-# virtual_server VIP SERVER…: port 80 of it, on these real servers.
+# virtual_server VIP SERVER…: prints a virtual server on port 80.
 virtual_server() {
   local server
   printf '%s\n' "virtual_server $1 80 {" '  delay_loop 1' '  lb_algo wlc' '  lb_kind DR' '  protocol TCP'
@@ -38,12 +41,13 @@ virtual_server() {
   done
   echo '}'
 }
-# instance_six PRIORITY [LINE…]: for $MORE_INSTANCES, one that has $V6, with these lines in it.
+# instance_six PRIORITY [LINE…]: prints an instance for $V6, for use in $MORE_INSTANCES.
 instance_six() {
   printf '%s\n' 'vrrp_instance six {' '  state BACKUP' '  interface eth0' '  version 3' '  virtual_router_id 52' "  priority $1" '  advert_int 1' "${@:2}" \
     '  virtual_ipaddress {' '    fe80::52/64' "    $V6/128" '  }' '}'
 }
-# stranger_begins VRID LINE…: a third router, on c, which has 10.0.0.99 and nothing to do with the VIP. With $HIDDEN it advertises no address.
+# stranger_begins VRID LINE…: starts an unrelated VRRP router for 10.0.0.99 on c. With $HIDDEN its
+# advertisements list no address.
 stranger_begins() {
   printf '%s\n' 'vrrp_instance stranger {' '  state BACKUP' '  interface eth0' "  virtual_router_id $1" '  priority 50' '  advert_int 1' "${@:2}" \
     "  virtual_ipaddress${HIDDEN:+_excluded} { 10.0.0.99/32 dev eth0 }" '}' >"$SCRATCH/keepalived.c.conf"
@@ -56,32 +60,34 @@ stranger_ends() {
   kill "$pid" && wait_until 5 not kill -0 "$pid" 2>/dev/null
 }
 keepalived_serves() { POLL=0.25 wait_until 30 keepalived_is_whole || give_up "keepalived does not serve after 30 s"; }
-# d2 may send to servers before it is anybody's backup; a second in which it hears the master makes it one.
+# d2 may have its servers before it is in BACKUP state, which takes a second of advertisements from
+# the master.
 keepalived_is_whole() { holds d1 && both sends_to_all; }
-# keepalived_pid HOST [vrrp|check]: the process that looks after the others, or one of those.
+# keepalived_pid HOST [vrrp|check]: prints the PID of the parent process or of a child.
 keepalived_pid() { cat "$SCRATCH/keepalived.$1.${2:-pid}"; }
-# keepalived_off_and_on NAME N PERIOD_MS SECONDS: the master loses its power, and gets it back.
+# keepalived_off_and_on NAME N PERIOD_MS SECONDS: powers the master off, measures the outage, and
+# powers it on.
 keepalived_off_and_on() {
   outage_of "$1" "$2" "$3" "$4" power-off d1
   holds d2 || give_up "keepalived: the VIP is not on d2"
   keepalived_returns
 }
-# keepalived_returns: the master that has lost its power gets it back, and the VIP.
+# keepalived_returns: powers the master on and waits until it has the VIP again.
 keepalived_returns() {
   power-on d1
   keepalived_starts d1
   keepalived_serves
   sleep 1
 }
-# keepalived_ends: nothing of it is left, on directors and real servers.
+# keepalived_ends: reboots all directors and real servers to remove its state.
 keepalived_ends() {
   local host
   for host in d1 d2 r1 r2 r3; do power-off $host && power-on $host; done
   rm -f "$SCRATCH"/keepalived.*
   BEAT=lease
 }
-# keepalived_as SETTING: begins with one of its two settings, as it comes (default) or as fast as is reasonable (50ms); leaves in $PERIOD how often it advertises
-# then, in milliseconds.
+# keepalived_as default|50ms: starts keepalived with its default or its fastest reasonable timing.
+# Sets $PERIOD to the advertisement interval in milliseconds.
 keepalived_as() {
   case $1 in
   default) PERIOD=1000 && keepalived_begins '  advert_int 1' ;;

@@ -1,4 +1,5 @@
-# Sourced after lib.sh by scenarios in which r1 to r3, three of five voters, lose their power: r4 serves alone then, and does not vote.
+# Library for quorum loss: r1 to r3, three of five voters, lose power, and the non-voter r4 is the
+# only server left. Source it after lib.sh.
 # shellcheck shell=bash
 
 five_voters
@@ -6,7 +7,7 @@ five_voters
 lose_majority() { local server && for server in r1 r2 r3; do power-off $server; done; }
 regain_majority() { local server && for server in r1 r2 r3; do power-on $server; done; }
 
-# add_r4: makes r4 a server like the others, by $SCRATCH/four.toml.
+# add_r4: adds r4 to the service, using $SCRATCH/four.toml.
 add_r4() {
   {
     cat "$LVS_LAB_CLUSTER"
@@ -15,5 +16,5 @@ add_r4() {
   expect "a fourth server, which does not vote, serves too" said on d1 lvs-agent apply "$SCRATCH/four.toml"
   expect "both directors send to it" wait_until 10 both sends_to r4
 }
-# alone_serves DIRECTOR: it sends to r4 and to no other.
+# alone_serves DIRECTOR: true if only r4 is in rotation.
 alone_serves() { sends_to "$1" r4 && not sends_to "$1" r1 && not sends_to "$1" r2 && not sends_to "$1" r3; }

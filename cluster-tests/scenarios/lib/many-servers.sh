@@ -1,7 +1,9 @@
-# Sourced by the scenarios in which hundreds or thousands of servers without an agent are checked. All are addresses of r4, on the network of those that ask.
+# Library for checking hundreds or thousands of agentless servers. All are addresses of r4, in the
+# checkers' subnet.
 # shellcheck shell=bash
 
-# many_servers COUNT HOST…: gives r4 so many addresses and the VIP, and these hosts a place in that network. Call it before there are agents, who need the processor.
+# many_servers COUNT HOST…: gives r4 COUNT addresses and the VIP, and each HOST an address in that
+# subnet. Call it before starting agents, which would compete for the CPU.
 many_servers() {
   local host n server
   SERVERS=$1
@@ -12,16 +14,18 @@ many_servers() {
     printf '[[service.server]]\nname = "m%d"\naddress = "%s"\nagentless = true\n' $n $server >&4
   done 3>"$SCRATCH/addresses" 4>"$SCRATCH/servers"
   on r4 sysctl -qw net.ipv4.conf.{all,lo}.arp_ignore=1 net.ipv4.conf.{all,lo}.arp_announce=2
-  # One machine cannot have the same connection to the VIP for each of its addresses. With SYN cookies it keeps none that has only begun, and answers each question.
+  # Path probes for different addresses of r4 look like the same connection to the VIP. With SYN
+  # cookies r4 keeps no half-open state and answers each one.
   on r4 sysctl -qw net.ipv4.tcp_syncookies=2
   on r4 ip addr add "$VIP/32" dev lo
   sed 's|.*|addr add &/16 dev eth0|' "$SCRATCH/addresses" | on r4 ip -batch - || give_up "r4 does not have the servers' addresses"
-  # The kernel forgets neighbours beyond these.
+  # Raise the size limits of the neighbour table.
   sysctl -qw net.ipv4.neigh.default.gc_thresh{1,2,3}=65536
   vips_alone >"$SCRATCH/none.toml"
 }
 
-# apply_services COUNT LINE…: so many services, from port 80 on, each with these lines and all servers.
+# apply_services COUNT LINE…: applies COUNT services from port 80 up, each with these lines and all
+# servers.
 apply_services() {
   local n
   SERVICES=$1
@@ -35,14 +39,15 @@ apply_services() {
   on d1 lvs-agent apply "$SCRATCH/rules.toml" >"$SCRATCH/said" 2>&1 || { cat "$SCRATCH/said" && give_up "the services are not applied"; }
 }
 SERVICES=1
-# all_in DIRECTOR: its kernel has all servers in each service.
+# all_in DIRECTOR: true if its kernel has all servers in every service.
 all_in() { [ "$(on "$1" grep -c '^  -> 0A01' /proc/net/ip_vs)" = $((SERVERS * SERVICES)) ]; }
 
-# counted HOST NAME…: what the host's kernel has counted of TCP, by the names in /proc/net/snmp and /proc/net/netstat.
+# counted HOST NAME…: prints TCP counters from /proc/net/snmp and /proc/net/netstat.
 counted() {
   on "$1" awk -v names="${*:2}" '
     $1 ~ /^Tcp/ { for (n = 2; n <= NF; n++) if (FNR % 2) name[n] = $n; else count[name[n]] = $n }
     END { for (n = 1; n <= split(names, wanted); n++) printf "%s ", count[wanted[n]]; print "" }' /proc/net/snmp /proc/net/netstat
 }
-# asked: how many connections of checks r4 has taken, and how many questions for the VIP it has answered: these begin a connection, and do not go on with it.
+# asked: prints the number of check connections that r4 accepted, and of path probes (a SYN only)
+# that it answered.
 asked() { counted r4 PassiveOpens SyncookiesSent | awk '{ print $1, $2 - $1 }'; }

@@ -8,7 +8,7 @@ opened() {
   for at in "$@"; do start "open-$at" on c probe tcp "$at" --connections 12 --every 50 --for 600; done
   sleep 0.5
 }
-# survived NAME STALL_MS: all of them are alive, and no echo took longer.
+# survived NAME STALL_MS: expects all connections to be alive, with no echo slower than STALL_MS.
 survived() {
   local at lost=0 stall=0
   sleep 1
@@ -21,7 +21,7 @@ survived() {
   expect_eq "$1: services that lost connections" $lost 0
   expect_le "$1.stall_ms" $stall "$2"
 }
-# could_take DIRECTOR: it could take the first VIP group, and nothing speaks against any director.
+# could_take DIRECTOR: true if it is eligible for the first VIP group and no director is degraded.
 could_take() { [ "$(status r1 ".vips[0] | (.could_hold | index(\"$1\") != null) and .less_fit == []")" = true ]; }
 # mapping URL: the servers that answer twelve clients; `more_clients` gives c their addresses.
 more_clients() { local n && for n in {201..212}; do on c ip addr add "10.0.0.$n/24" dev eth0; done; }

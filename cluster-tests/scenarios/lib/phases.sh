@@ -1,36 +1,37 @@
-# Sourced by scenarios that measure: one fault many times within one boot, each time at another phase of the rhythms that decide how long it takes
-# (renewals of a lease, advertisements), and what came of it as min, median and max.
+# Library for measurements. Repeats a fault within one boot, each time at a different phase of the
+# lease renewals or VRRP advertisements, and reports minimum, median and maximum.
 # shellcheck shell=bash
 
-# How often: few times to see that it works, twenty or more to tell a figure.
+# Repetitions: three as a functional test, twenty for a figure.
 TIMES=${TIMES:-$(in_short 3 20)}
 
-# sleep_ms MS.
 sleep_ms() { sleep "$(printf '%d.%03d' $(($1 / 1000)) $(($1 % 1000)))"; }
 
-# phase N PERIOD_MS: sleeps for a part of the period, another one for each N, so that TIMES of them are spread evenly over the whole period.
+# phase N PERIOD_MS: sleeps for a fraction of the period. TIMES values of N cover the period evenly.
 phase() { sleep_ms $(((2 * (($1 - 1) % TIMES) + 1) * $2 / (2 * TIMES))); }
-# beat DIRECTOR: waits until it renews its lease, or advertises itself where keepalived does that, so that a phase counts from there. Renewals go to
-# every voter, and at least one real server is a voter.
+# beat DIRECTOR: waits for its next lease renewal (or VRRP advertisement), from which the phase is
+# counted. Renewals go to every voter, and at least one real server is a voter.
 BEAT=lease
 beat() {
   local what
   what="udp port 7401 and src host $(address "$1") and (dst host $(address r1) or dst host $(address r2) or dst host $(address r3))"
   [ $BEAT = lease ] || what="ip proto 112 and src host $(address "$1")"
-  timeout 10 tcpdump --immediate-mode -n -c 1 -i "$1-0" "$what" >"$SCRATCH/beat" 2>&1 || give_up "$1 does nothing of the kind '$what': $(cat "$SCRATCH/beat")"
+  timeout 10 tcpdump --immediate-mode -n -c 1 -i "$1-0" "$what" >"$SCRATCH/beat" 2>&1 || give_up "$1 sends no packet that matches '$what': $(cat "$SCRATCH/beat")"
 }
 
-# keep NAME VALUE: one more value of a figure.
+# keep NAME VALUE: records a sample.
 declare -A KEPT=()
 keep() { KEPT[$1]+="$2 " && echo "$1: $2"; }
-# in_order NAME: the values that were kept, the least first. median_of NAME: the one amid them.
+# in_order NAME: prints the samples in ascending order. median_of NAME: prints their median.
 in_order() { tr ' ' '\n' <<<"${KEPT[$1]:-}" | grep . | sort -n; }
 median_of() { in_order "$1" | awk '{ value[NR] = $1 } END { print value[int(NR / 2) + 1] }'; }
 
-# median BOUND: what a median of many is expected to be; that of three says little.
+# median BOUND: prints BOUND in the long form only, because the median of three samples is too
+# noisy.
 median() { in_short - "$1"; }
-# summary NAME MEDIAN MAX: figures NAME_min, NAME_median and NAME_max of what was kept; the latter two are expected to be at most MEDIAN and MAX
-# ("-": no matter). missed NAME MEDIAN MAX: the same for goals that are not reached yet: they are told, and not expected.
+# summary NAME MEDIAN MAX: reports NAME_min, NAME_median and NAME_max, and checks the last two
+# against MEDIAN and MAX ("-": no bound).
+# missed NAME MEDIAN MAX: the same for goals that are not met yet. They are printed but not checked.
 summary() { summarise "$1" "$2" "$3" bounded; }
 missed() { summarise "$1" "$2" "$3" ''; }
 summarise() {
@@ -49,11 +50,12 @@ of_bound() { # NAME VALUE BOUND bounded|''
   [ -z "$4" ] || if [ "$2" -le "$3" ] 2>/dev/null; then verdict yes "$1 is $2, at most $3"; else verdict no "$1 is '$2', not at most $3"; fi
 }
 
-# What sends a client's requests; a scenario may have another.
+# The client's probe command. A scenario may override it.
 PROBE=(on c probe http "http://$VIP/")
 
-# outage_of NAME N PERIOD_MS SECONDS CMD…: requests every 5 ms for so long; after a second the command, at the Nth phase of the holder's renewals, which come
-# every so often. Keeps the longest time without an answer as NAME, leaves the line in $LINE.
+# outage_of NAME N PERIOD_MS SECONDS CMD…: sends a request every 5 ms for SECONDS, and runs CMD
+# after a second, at phase N of the holder's renewals. Records the outage as NAME, and leaves the
+# probe's output in $LINE.
 outage_of() {
   start probe "${PROBE[@]}" --every 5 --for "$4"
   sleep 1
@@ -64,20 +66,21 @@ outage_of() {
   keep "$1" "$(value outage_ms "$LINE")"
 }
 
-# The whole cluster of d1, d2, r1, r2, r3 is in order, as HOST sees it, and as both directors do.
+# sees_all HOST: true if HOST reaches all five nodes, and sees all voters and a quorum.
 sees_all() { [ "$(status "$1" '[([.nodes[] | select(.reachable)] | length), (.cluster.voters | length), .cluster.quorum] | @csv')" = "5,$VOTER_COUNT,true" ]; }
 whole() { serves && both sees_all; }
 be_whole() { POLL=0.25 wait_until 30 whole || give_up "the cluster is not in order after 30 s"; }
-# restart HOST: its agent, and it is back: the others may not have noticed that it was away.
+# restart HOST: restarts its agent and waits for that host itself, since the others may not notice
+# the restart.
 restart() {
   if ! stop-agent "$1" || ! start-agent "$1"; then give_up "the agent of $1 does not restart"; fi
   wait_until 30 sees_all "$1" || give_up "$1 is not back 30 s after its agent was restarted"
   be_whole
 }
-# How long a lease is, and how often it is renewed.
+# The lease renewal interval of each timing profile.
 renewal_ms() { case $1 in fast) echo 25 ;; lan) echo 75 ;; wan) echo 500 ;; esac; }
 
-# forget_all: no host runs an agent or is in a cluster.
+# forget_all: stops all agents and deletes their cluster state.
 forget_all() {
   local host
   for host in d1 d2 r1 r2 r3; do
@@ -88,7 +91,8 @@ forget_all() {
     on $host sh -c 'rm -rf /var/lib/lvs-agent/*'
   done
 }
-# form_with PROFILE: a cluster of the five, with this timing; the one that there was before is forgotten. Wants --cluster none.
+# form_with PROFILE: replaces the cluster by a new one with this timing profile. Needs --cluster
+# none.
 form_with() {
   forget_all
   on d1 sed -i '/^timing = /d' /etc/lvs-agent/agent.toml
@@ -97,7 +101,7 @@ form_with() {
   be_whole
 }
 
-# off_and_on NAME N PERIOD_MS: the holder loses its power, and gets it back.
+# off_and_on NAME N PERIOD_MS: powers the holder off, measures the outage, and powers it on.
 off_and_on() {
   local director
   director=$(holder)

@@ -1,22 +1,23 @@
-# Sourced by check-real: servers of Debian's packages on r1 (10.0.0.21), with the least that each of them wants. Whatever they write is in $SERVERS.
+# Library for check-real: runs Debian's servers on r1 (10.0.0.21) with minimal configurations. They
+# write only to $SERVERS.
 # shellcheck shell=bash
 
 SERVERS=/run/real-servers
 SERVER_LOG=${LVS_LAB_LOG:-$SERVERS}/real-servers.log
 
-# serve CMD…: in the foreground on r1, its words in $SERVER_LOG.
+# serve CMD…: runs a foreground server on r1, logging to $SERVER_LOG.
 serve() {
   ip netns exec r1 "$@" >>"$SERVER_LOG" 2>&1 </dev/null &
   disown
 }
-# server_pids: all processes on r1 that were not there before.
+# server_pids: prints the processes started on r1 since servers_begin.
 server_pids() { ip netns pids r1 | grep -vxF -f "$SERVERS/before"; }
-signal_servers() { # SIGNAL: those that have ended meanwhile do not matter.
+signal_servers() { # SIGNAL: ignores processes that have exited.
   local pid && for pid in $(server_pids); do kill -s "$1" "$pid" 2>/dev/null; done
 }
 listens() { ip netns exec r1 ss -Hln"$1" "sport = :$2" | grep -q .; } # t|u PORT
 
-certificate() { # NAME: signed by ca, good for a year
+certificate() { # NAME: signed by ca, valid for a year
   openssl req -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -subj "/CN=$1" -keyout "$1.key" -out "$1.csr"
   printf 'subjectAltName = DNS:www.example.org\n' >extensions
   openssl x509 -req -in "$1.csr" -CA ca.pem -CAkey ca.key -CAcreateserial -days 365 -extfile extensions -out "$1.pem"
@@ -30,7 +31,7 @@ certificates() {
   certificate server && certificate client
 }
 
-web() { # HTTP at 80, by version 2 at 82; HTTPS at 443, for clients with a certificate at 444
+web() { # HTTP on 80, HTTP/2 on 82, HTTPS on 443, HTTPS with client certificates on 444
   cat >nginx.conf <<CONF
 user root;
 daemon off;
@@ -77,7 +78,7 @@ CONF
   serve unbound -d -c "$SERVERS/unbound.conf"
 }
 
-mail() { # SMTP at 25, by TLS at 465
+mail() { # SMTP on 25, with TLS on 465
   mkdir -p postfix/{etc,spool,data}
   cat >postfix/etc/main.cf <<CONF
 compatibility_level = 3.6
@@ -106,10 +107,10 @@ CONF
   serve postfix -c "$SERVERS/postfix/etc" start-fg
 }
 
-mailboxes() { # IMAP at 143 and 993, POP3 at 110 and 995; everybody's password is the one in $SERVERS/password
+mailboxes() { # IMAP on 143 and 993, POP3 on 110 and 995; every user has the password in $SERVERS/password
   mkdir -p dovecot/{run,state,mail}
   chmod 777 dovecot/mail
-  # Version 2.4 has other names for the same.
+  # Dovecot 2.4 renamed these settings.
   case $(dovecot --version) in
   2.3.*)
     cat <<CONF
@@ -154,7 +155,7 @@ base_dir = $SERVERS/dovecot/run
 state_dir = $SERVERS/dovecot/state
 log_path = /dev/stderr
 protocols = imap pop3
-# Nobody waits because another's password was wrong.
+# Do not delay logins after a failed one.
 auth_failure_delay = 0
 service anvil {
   unix_listener anvil-auth-penalty {
@@ -165,7 +166,7 @@ CONF
   serve dovecot -F -c "$SERVERS/dovecot.conf"
 }
 
-directory() { # LDAP at 389, by TLS at 636
+directory() { # LDAP on 389, with TLS on 636
   mkdir -p ldap
   cat >slapd.conf <<CONF
 include /etc/ldap/schema/core.schema
@@ -183,7 +184,7 @@ CONF
   serve slapd -d 0 -f "$SERVERS/slapd.conf" -h 'ldap:/// ldaps:///'
 }
 
-logins() { # RADIUS: probe and the password in $SERVERS/password are let in
+logins() { # RADIUS: accepts user probe with the password in $SERVERS/password
   mkdir -p radius
   cat >radius/radiusd.conf <<CONF
 raddbdir = $SERVERS/radius
@@ -220,7 +221,7 @@ CONF
   serve freeradius -f -l stderr -d "$SERVERS/radius" -n radiusd
 }
 
-databases() { # Redis at 6379, by TLS at 6380; PostgreSQL at 5432, where probe logs in; MariaDB at 3306, where probe has no password and reader has one
+databases() { # Redis on 6379 (TLS: 6380), PostgreSQL on 5432, MariaDB on 3306 (probe has no password, reader has one)
   local postgresql
   serve redis-server --port 6379 --tls-port 6380 --tls-cert-file server.pem --tls-key-file server.key --tls-ca-cert-file ca.pem --tls-auth-clients no \
     --requirepass secret --save '' --dir "$SERVERS" --protected-mode no
@@ -242,7 +243,7 @@ databases() { # Redis at 6379, by TLS at 6380; PostgreSQL at 5432, where probe l
     --init-file="$SERVERS/mariadb.sql" --skip-name-resolve --ssl-cert="$SERVERS/server.pem" --ssl-key="$SERVERS/server.key"
 }
 
-mysql8() { # MySQL at 3308, where reader logs in by caching_sha2_password
+mysql8() { # MySQL on 3308; reader uses caching_sha2_password
   local mysqld=("$LVS_LAB_MYSQLD" --no-defaults --user=root --datadir="$SERVERS/mysql" --innodb-buffer-pool-size=32M --innodb-redo-log-capacity=8M --log-error="$SERVERS/mysql.log")
   "${mysqld[@]}" --initialize-insecure || return
   printf '%s\n' "CREATE USER reader@'%' IDENTIFIED BY 'secret';" 'CREATE DATABASE shop;' "GRANT ALL ON shop.* TO reader@'%';" \
@@ -271,7 +272,7 @@ CONF
   serve vsftpd "$SERVERS/vsftpd.conf"
 }
 
-calls() { # SIP at 5060; at 5061 the server says that it cannot answer
+calls() { # SIP on 5060; 5061 responds with 503
   cat >kamailio.cfg <<CONF
 log_stderror=yes
 children=1
@@ -297,10 +298,10 @@ CONF
 
 news() { # NNTP
   mkdir -p leafnode
-  # Leafnode wants a name of its own that is no usual example, and looks up the names of its clients.
+  # Leafnode rejects example host names, and resolves the names of its clients.
   printf 'server = news.lvs-lab.net\nhostname = news.lvs-lab.net\nexpire = 20\n' >leafnode/config
   printf '127.0.0.1 localhost\n10.0.0.21 news.lvs-lab.net\n10.0.0.11 d1.lvs-lab.net\n' >hosts
-  # Its configuration has one place. `ip netns exec` gives each command mounts of its own.
+  # Its configuration path is fixed. `ip netns exec` gives each command a private mount namespace.
   serve sh -c "mount --bind $SERVERS/leafnode /etc/news/leafnode && mount --bind $SERVERS/hosts /etc/hosts &&
     exec systemd-socket-activate --accept --inetd -l 0.0.0.0:119 /usr/sbin/leafnode"
 }
@@ -309,7 +310,7 @@ settings() { # gRPC at 2379
   serve etcd --data-dir "$SERVERS/etcd" --listen-client-urls http://10.0.0.21:2379 --advertise-client-urls http://10.0.0.21:2379
 }
 
-# servers_begin: starts all of them, and waits until they listen.
+# servers_begin: starts all servers and waits until they listen.
 servers_begin() {
   local server port
   mkdir -p "$SERVERS/nginx" && cd "$SERVERS" || return
@@ -323,7 +324,7 @@ servers_begin() {
   done
   wait_until 60 grep -q 'ready for connections' mysql.log
 }
-# servers_end: asks them to end, and kills those that do not.
+# servers_end: sends SIGTERM, then SIGKILL.
 servers_end() {
   signal_servers TERM
   wait_until 15 servers_are_gone || signal_servers KILL

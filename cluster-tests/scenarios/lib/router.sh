@@ -1,5 +1,6 @@
-# Sourced by scenarios whose client is in another subnet: namespaces gw (10.0.0.1, on the switch as a host is) and far (192.0.2.2) behind it. What counts
-# then is what the router's ARP table says of the VIP.
+# Library for a client in another subnet: namespace gw (10.0.0.1) is a router on the lab's switch,
+# and far (192.0.2.2) is behind it. The router's ARP cache then decides which director gets the
+# traffic.
 # shellcheck shell=bash
 
 router_begins() {
@@ -14,10 +15,10 @@ router_begins() {
   ip netns exec gw sysctl -qw net.ipv4.ip_forward=1
   routes_to_router
 }
-# Real servers answer the client themselves; a host that has had no power has to be told again.
+# Real servers reply to the client directly. Call this again after a host reboots.
 routes_to_router() {
   local host
   for host in d1 d2 r1 r2 r3; do on $host ip route replace 192.0.2.0/24 via 10.0.0.1; done
 }
-# The router sends to the director that holds the VIP.
+# True if the router's ARP entry for the VIP points at the holder.
 router_knows() { ip -n gw neigh show "$VIP" dev eth0 | grep -qF "$(on "$(holder)" cat /sys/class/net/eth0/address)"; }

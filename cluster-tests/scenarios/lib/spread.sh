@@ -1,17 +1,19 @@
-# Sourced after lib.sh by scenarios that look at how services spread connections: how services are written and looked at, what answers with a server's name, what
-# asks, and what schedulers promise.
+# Library for testing how services distribute connections: service definitions, a server that
+# answers with its name, a client, and each scheduler's expected distribution. Source it after
+# lib.sh.
 # shellcheck shell=bash
 
 V6=2001:db8::100
 SCHEDULERS=(rr wrr lc wlc lblc lblcr dh sh sed nq mh fo ovf twos)
 
-# service NAME ADDRESS SCHEDULER: how a service of the VIP group web begins in a cluster file. VIP probes would take turns of the scheduler.
+# service NAME ADDRESS SCHEDULER: prints the start of a service in the VIP group web. VIP probes are
+# off, because they would advance the scheduler.
 service() { printf '[[service]]\nname = "%s"\nvip = "web"\naddresses = ["%s"]\nscheduler = "%s"\nvip_probe = false\n' "$@"; }
-# all_in N: every server of every service is in, and the holder's kernel has so many of them.
+# all_in N: true if every server is in rotation and the holder's kernel has N of them.
 all_in() { [ "$(status d1 '[.services[].servers[] | select(.state != "in")] | length')" = 0 ] && [ "$(on "$(holder)" lvs-agent ipvs save | grep -c '^-a')" = "$1" ]; }
 
-# answer.pl SERVER PROTOCOL,ADDRESS,PORT…: answers with the server's name by UDP, SCTP or else TCP. A connection is open until the client closes it;
-# the request "again" gets the name once more.
+# answer.pl SERVER PROTOCOL,ADDRESS,PORT…: answers with the server's name over UDP, SCTP or TCP. A
+# connection stays open until the client closes it, and the request "again" repeats the name.
 cat >"$SCRATCH/answer.pl" <<'PERL'
 use strict;
 use Socket qw(:all);
@@ -47,8 +49,9 @@ while (my @ready = $all->can_read) {
   }
 }
 PERL
-# Opens twelve connections to each service, each from another port, and keeps them until the last has been answered. An SCTP client that is bound to one address
-# tells the server of no other. Datagrams are requests of SIP, of two calls in turn.
+# Opens twelve connections to each service from different ports, and keeps them until all are
+# answered. Binding to one address stops an SCTP client from advertising others. UDP datagrams are
+# SIP requests that alternate between two calls.
 cat >"$SCRATCH/ask.pl" <<'PERL'
 use strict;
 use Socket qw(:all);
@@ -81,15 +84,17 @@ while (<STDIN>) {
   print "$name ", join("/", map { $answers{$_} // 0 } qw(r1 r2 r3)), "\n";
 }
 PERL
-# asks: for each line "NAME PROTOCOL ADDRESS PORT CLIENT-ADDRESS…" it says "NAME A/B/C", the answers of r1, r2 and r3.
+# asks: for each input line "NAME PROTOCOL ADDRESS PORT CLIENT-ADDRESS…", prints "NAME A/B/C": the
+# number of answers from r1, r2 and r3.
 asks() { on c perl "$SCRATCH/ask.pl"; }
 
-# spread: the same of servers' names, one a line.
+# spread: prints A/B/C for a list of server names, one per line.
 spread() { awk '{ n[$1]++ } END { printf "%d/%d/%d", n["r1"], n["r2"], n["r3"] }'; }
-# by_http URL: the same of twelve requests of one client, one after the other.
+# by_http URL: prints A/B/C for twelve sequential requests from one client.
 by_http() { local urls=() && for _ in {1..12}; do urls+=("$1"); done && on c curl -s -m 1 "${urls[@]}" | spread; }
 
-# promised SCHEDULER A/B/C: whether the scheduler may spread twelve requests so, one after the other, over weights 1, 2 and 3.
+# promised SCHEDULER A/B/C: true if this is a valid distribution of twelve sequential requests over
+# weights 1, 2 and 3.
 promised() {
   local a b c
   IFS=/ read -r a b c <<<"$2"
@@ -97,21 +102,22 @@ promised() {
   case $1 in
   rr) [ "$2" = 4/4/4 ] ;;
   wrr) [ "$2" = 2/4/6 ] ;;
-  # By address of client or service: always the same server.
+  # These hash the client or service address, so they always pick the same server.
   sh | dh | mh | lblc | lblcr) [ "$a" = 12 ] || [ "$b" = 12 ] || [ "$c" = 12 ] ;;
   fo | ovf) [ "$c" = 12 ] ;;
   *) [ "$c" -gt 0 ] ;;
   esac
 }
-# promised_open SCHEDULER PROTOCOL A/B/C: the same of twelve connections that are open at once, over weights 2, 4 and 6. With so many there is one way only to
-# spread them. IPVS counts no datagram as an active connection, and sed, nq and ovf go by these alone: they see servers that have nothing to do.
+# promised_open SCHEDULER PROTOCOL A/B/C: the same for twelve concurrent connections over weights 2,
+# 4 and 6, which leaves only one valid result. sed, nq and ovf use only active connections, and IPVS
+# never counts UDP as active, so they see idle servers.
 promised_open() {
   case $1-$2 in
   lc-*) [ "$3" = 4/4/4 ] ;;
   sed-udp) [ "$3" = 0/0/12 ] ;;
   nq-udp) promised sh "$3" ;;
   wlc-* | sed-* | nq-*) [ "$3" = 2/4/6 ] ;;
-  # A server is full with one connection more than its weight.
+  # ovf treats a server as full at one connection above its weight.
   ovf-tcp | ovf-sctp | ovf-mark) [ "$3" = 0/5/7 ] ;;
   *) promised "$1" "$3" ;;
   esac

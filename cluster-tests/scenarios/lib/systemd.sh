@@ -1,4 +1,4 @@
-# Sourced by scenarios that run the agent as a service: a real systemd on a host, as a machine's boot would start it.
+# Library for running the agent as a service, under a real systemd on a lab host.
 # shellcheck shell=bash
 
 unit=$(dirname "${BASH_SOURCE[0]}")/../../../scripts/debian/lvs-agent.service
@@ -6,8 +6,8 @@ agent=$(readlink -f "$(command -v lvs-agent)")
 init=/lib/systemd/systemd
 [ -x $init ] || give_up "systemd is not installed"
 
-# What a machine's boot would do, in process and mount namespaces of the host's own, but for all else that a boot starts. There is no journal:
-# standard output goes to a file. The first argument is the unit that the boot ends with, if it starts one.
+# Starts systemd in private PID and mount namespaces, without the usual boot units. There is no
+# journal, so output goes to a file. The optional argument is a unit to start at boot.
 cat >"$SCRATCH/boot" <<BOOT
 #!/bin/bash
 mount -t proc proc /proc
@@ -34,13 +34,14 @@ BOOT
 chmod +x "$SCRATCH/boot"
 
 declare -A INIT=()
-# boot HOST [UNIT]: in place of the host's agent, if it runs. inside HOST CMD…: where that systemd is.
+# boot HOST [UNIT]: stops the host's agent and starts systemd. inside HOST CMD…: runs CMD in that
+# systemd's namespaces.
 boot() {
   stop-agent "$1"
   on "$1" unshare --pid --mount --fork "$SCRATCH/boot" "${2:-}" >"$SCRATCH/systemd.$1.log" 2>&1 </dev/null &
   wait_until 20 booted "$1" "$!"
 }
-# A systemd that runs does not answer systemctl yet: the boot is over when its target is reached.
+# systemd does not answer systemctl right after it starts, so wait for its target.
 booted() { INIT[$1]=$(pgrep -P "$(pgrep -P "$2" | head -1 || echo 0)" -x systemd || pgrep -P "$2" -x systemd) && [ -n "${INIT[$1]}" ] && reached "$1"; }
 reached() { [ "$(inside "$1" systemctl show lab.target -p ActiveState --value --no-pager 2>/dev/null)" = active ]; }
 inside() { nsenter -t "${INIT[$1]}" -m -p -n -u "${@:2}"; }

@@ -1,9 +1,11 @@
-# Sourced by scenarios in which an agent on d1 and keepalived on d2 are the routers of one VIP, after lib/keepalived.sh; those that measure source lib/phases.sh, too.
+# Library for VRRP between an agent on d1 and keepalived on d2. Source it after lib/keepalived.sh,
+# and add lib/phases.sh for measurements.
 # shellcheck shell=bash
 BEAT=vrrp
 V6=2001:db8::100
 
-# rules LINE…: the lab's cluster file, with these lines in [vip.vrrp], and a group of IPv6 besides, with the same `sync`, and the lines $SIX.
+# rules LINE…: writes the lab's cluster file with these lines in [vip.vrrp]. Adds an IPv6 group with
+# the same `sync` and the lines in $SIX.
 SIX=()
 rules() {
   printf '%s\n' '[vip.vrrp]' "$@" >"$SCRATCH/vrrp"
@@ -14,16 +16,18 @@ rules() {
     grep '^sync' "$SCRATCH/vrrp"
   } >"$SCRATCH/cluster.toml"
 }
-# applied WHAT LINE…: the rules with these lines are taken.
+# applied WHAT LINE…: applies that file and expects success.
 applied() { rules "${@:2}"; expect "$1 is applied" said on d1 lvs-agent apply "$SCRATCH/cluster.toml"; }
 
-# has HOST ADDRESS. six_on HOST [ADDRESS]: it alone has the VIP of IPv6, or this one.
+# has HOST ADDRESS: true if HOST has the address. six_on HOST [ADDRESS]: true if only HOST has it
+# (default: the IPv6 VIP).
 has() { on "$1" ip -o addr show 2>/dev/null | grep -q " $2/"; }
 has_six() { has "$1" "$V6"; }
 six_on() { has "$1" "${2:-$V6}" && ! has "$(other "$1")" "${2:-$V6}"; }
 comes_back() { power-on "$1" && speaks_v6 "$1"; }
 
-# keepalived_joins PRIORITY LINE…: on d2, and it watches the master, or is it.
+# keepalived_joins PRIORITY LINE…: starts keepalived on d2 and waits until it runs VRRP and has its
+# servers.
 keepalived_joins() {
   local log=$LVS_LAB_LOG/keepalived.d2.log
   PRIORITY=$1 KEEPALIVED=("${@:2}")
@@ -37,12 +41,13 @@ keepalived_stops() {
   kill "$pid" && wait_until 5 not kill -0 "$pid" 2>/dev/null
 }
 
-# vrrp HOST JQ: what HOST says of the VIP's virtual router. vrrp_is HOST STATE and priority_is PRIORITY: how d1 stands there.
+# vrrp HOST JQ: queries HOST's status of the virtual router. vrrp_is HOST STATE and priority_is
+# PRIORITY test d1's entry.
 vrrp() { status "$1" ".vips[] | select(.name == \"web\") | .vrrp | $2"; }
 vrrp_is() { [ "$(vrrp "$1" '.routers[] | select(.node == "d1") | .state')" = "$2" ]; }
 priority_is() { [ "$(vrrp d1 '.routers[] | select(.node == "d1") | .priority')" = "$1" ]; }
 routers_are() { [ "$(vrrp d1 '.routers | length')" = "$1" ]; }
-# d2_joins: as a director, where keepalived was before; it could take the VIP.
+# d2_joins: d2 joins as a director in place of keepalived, and becomes eligible for the VIP.
 d2_joins() {
   start-agent d2
   wait_until 10 answers d2 || give_up "the agent of d2 does not answer"
@@ -51,10 +56,10 @@ d2_joins() {
   expect "d2 could take the VIP" wait_until 20 routers_are 2
 }
 
-# How often routers advertise themselves, in milliseconds.
+# The advertisement interval in milliseconds.
 PERIOD=1000
-# takes NAME DIRECTOR CMD…: requests every 5 ms until a second after that director has the VIP because of the command, which is given at another phase of its
-# holder's advertisements each time.
+# takes NAME DIRECTOR CMD…: CMD makes DIRECTOR take the VIP, at a different advertisement phase on
+# each call. Records the outage, with a request every 5 ms until a second after the move.
 takes() {
   start probe "${PROBE[@]}" --every 5 --for 60
   beat "$(holder)"
@@ -67,7 +72,7 @@ takes() {
   keep "$1" "$(value outage_ms "$LINE")"
 }
 
-# The MAC address of the VIP's virtual router, the one at which the client finds the VIP, and whether they are the same.
+# The virtual router's MAC, the MAC that the client has for the VIP, and a test that they are equal.
 VIRTUAL=00:00:5e:00:01:33
 mac_of_vip() { on c curl -s -o /dev/null -m 1 "http://$VIP/" && on c ip neigh show "$VIP" dev eth0 | sed -n 's/.* lladdr \([^ ]*\).*/\1/p'; }
 is_virtual() { [ "$(mac_of_vip)" = $VIRTUAL ]; }
