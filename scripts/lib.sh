@@ -1,4 +1,4 @@
-# Sourced by the scripts next to it: finding the project, installing what is missing, building.
+# Shared by the scripts in this directory: finds the project, installs missing tools, and builds.
 # shellcheck shell=bash
 
 ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
@@ -12,15 +12,15 @@ die() { # STATUS TEXT…
 
 say() { printf '%s: %s\n' "${0##*/}" "$*" >&2; }
 
-# quietly WHAT CMD…   runs a command whose output nobody wants to read unless it fails. One that lasts is announced, and every 10 seconds
-# its last line is shown.
+# quietly WHAT CMD…: runs CMD and shows its output only on failure. A long command is announced, and
+# its last line is shown every 10 seconds.
 quietly() {
   local what=$1 log pid status=0 begun=$SECONDS told=-1 now
   shift
   log=$(mktemp)
   "$@" >"$log" 2>&1 &
   pid=$!
-  # What runs in the background is not ended by the terminal's Ctrl-C.
+  # Ctrl-C does not reach a background process.
   trap 'kill $pid 2>/dev/null; rm -f "$log"; exit 130' INT TERM
   while kill -0 $pid 2>/dev/null; do
     sleep 0.1
@@ -28,7 +28,7 @@ quietly() {
     if [ $now -ge 1 ] && [ $told = -1 ]; then told=$now && say "$what"; fi
     if [ $now -ge $((told + 10)) ]; then
       told=$now
-      say "$what: $now s, $(wc -l <"$log") lines so far, the last: $(tail -n 1 "$log" | tr -d '\r' | cut -c 1-80)"
+      say "$what: $now s, $(wc -l <"$log") lines so far, last: $(tail -n 1 "$log" | tr -d '\r' | cut -c 1-80)"
     fi
   done
   trap - INT TERM
@@ -38,10 +38,10 @@ quietly() {
   return $status
 }
 
-need_root() { [ "$(id -u)" = 0 ] || die 98 "run me as root (I create namespaces and may install packages)"; }
+need_root() { [ "$(id -u)" = 0 ] || die 98 "run this script as root (it creates namespaces and may install packages)"; }
 
-# install_missing COMMAND:PACKAGE…   installs from Debian the packages whose command is not there; nothing when all are.
-# No daemon is started by it: a policy-rc.d that says no stands in the way for as long as it takes.
+# install_missing COMMAND:PACKAGE…: installs the Debian packages whose command is missing. A
+# temporary policy-rc.d keeps their daemons from starting.
 install_missing() {
   local pair missing=()
   for pair in "$@"; do
@@ -60,22 +60,22 @@ install_missing() {
     fi
     export DEBIAN_FRONTEND=noninteractive
     quietly "installing ${missing[*]}" sh -c 'apt-get update -q && exec apt-get install -y -q --no-install-recommends "$@"' - "${missing[@]}" 9>&-
-  ) || die 98 "could not install ${missing[*]}: see apt's words above; once \`apt-get install ${missing[*]}\` succeeds, run me again"
+  ) || die 98 "could not install ${missing[*]} (see above); try again once \`apt-get install ${missing[*]}\` succeeds"
 }
 
 need_cargo() {
   local wanted found
   wanted=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' "$ROOT/Cargo.toml")
   if ! command -v cargo >/dev/null && [ -x "$HOME/.cargo/bin/cargo" ]; then PATH=$HOME/.cargo/bin:$PATH; fi
-  command -v cargo >/dev/null || die 98 "cargo is missing: install Rust $wanted or later from https://rustup.rs (as this user), then run me again"
+  command -v cargo >/dev/null || die 98 "cargo is missing: install Rust $wanted or later for this user from https://rustup.rs"
   found=$(cargo --version | cut -d ' ' -f 2)
   [ "$(printf '%s\n' "$wanted" "$found" | sort -V | head -n 1)" = "$wanted" ] ||
-    die 98 "cargo is $found, and Rust $wanted or later is needed: \`rustup update\`, or install it from https://rustup.rs, then run me again"
+    die 98 "cargo is $found, but Rust $wanted or later is needed: run \`rustup update\`, or install it from https://rustup.rs"
 }
 
-# static_cargo PROFILE VERB ARG…: cargo for static binaries. With the profile dev, lints, docs, tests and the lab share one set of build results; with the
-# profile lab, in which the code is optimised, the simulation, the package's pages and what runs in real time do.
-# Static, because a guest reads every shared library through hostfs at every exec.
+# static_cargo PROFILE VERB ARG…: runs cargo for static binaries, because a guest would read every
+# shared library through hostfs on every exec. Lints, docs, tests and the lab share the `dev` build.
+# The simulation, the man pages and real-time scenarios share the optimised `lab` build.
 static_cargo() {
   local triple profile=()
   triple=$(host_triple)
@@ -83,15 +83,16 @@ static_cargo() {
   (cd "$ROOT" && RUSTFLAGS="${RUSTFLAGS:-} -C target-feature=+crt-static" cargo "$2" "${profile[@]}" --target "$triple" "${@:3}")
 }
 
-programs() { echo "${CARGO_TARGET_DIR:-$ROOT/target}/$(host_triple)/${1/#dev/debug}"; } # PROFILE: the folder that they are built into
+programs() { echo "${CARGO_TARGET_DIR:-$ROOT/target}/$(host_triple)/${1/#dev/debug}"; } # PROFILE: prints its output directory
 
 # The version that Cargo.toml declares.
 declared_version() { sed -n 's/^version = "\(.*\)"/\1/p' "$ROOT/Cargo.toml" | head -n 1; }
 
 host_triple() { rustc -vV | sed -n 's/^host: //p'; }
 
-# build_for TIME PACKAGE…   the packages' binaries; their folder is left in $BIN. In virtual time computing takes no time, so that code which is not optimised
-# does, and is built in minutes less; LVS_LAB_PROFILE=lab has it optimised all the same. With $LVS_LAB_BIN nothing is built: they are there.
+# build_for TIME PACKAGE…: builds the packages' binaries and sets $BIN to their directory. Virtual
+# time does not count CPU time, so the faster unoptimised build is enough there; LVS_LAB_PROFILE
+# overrides that. With $LVS_LAB_BIN nothing is built.
 build_for() {
   if [ -n "${LVS_LAB_BIN:-}" ]; then
     [ -x "$LVS_LAB_BIN/lvs-lab" ] || die 2 "there is no lvs-lab in $LVS_LAB_BIN (LVS_LAB_BIN)"
@@ -103,7 +104,7 @@ build_for() {
   profile=${LVS_LAB_PROFILE:-$(if [ "$1" = virtual ]; then echo dev; else echo lab; fi)}
   BIN=$(programs "$profile")
   for package in "${@:2}"; do args+=(-p "$package"); done
-  quietly "building lvs-agent and the lab" static_cargo "$profile" build --bins "${args[@]}" || die 98 "the build failed: the compiler's words are above"
+  quietly "building lvs-agent and the lab" static_cargo "$profile" build --bins "${args[@]}" || die 98 "the build failed; see above"
 }
 
 # Builds the agent's unit tests as scripts/check does, and prints the path of their binary.
@@ -128,18 +129,24 @@ write_maintainer_scripts() { # FROM PROGRAM VERSION TO
 
 fast_tests() { static_cargo lab test -q -p cluster-tests; }
 
-# wishes NAME: leaves in WISHES the options which a scenario's "# lab:" line asks for. What stands behind " -- " is words for people.
+# description FILE: prints a script's opening comment as one line, up to its "# lab:" line.
+description() { awk 'NR == 1 { next } !/^# / || /^# lab:/ { exit } { printf "%s%s", (NR > 2 ? " " : ""), substr($0, 3) }' "$1"; }
+
+# wishes NAME: sets WISHES to the options in a scenario's "# lab:" line. Text after " -- " is a
+# comment.
 wishes() {
   local file=$ROOT/cluster-tests/scenarios/$1.sh
   [ -r "$file" ] || die 2 "no scenario $1 (scripts/lab scenario --list)"
   read -ra WISHES <<<"$(sed -n 's/^# lab: *//p' "$file" | sed 's/\(^\| \)-- .*//')"
 }
 
-# same_lab WISH…: those of them that make another lab; scenarios with the same ones may share a boot. The others are for scripts/test alone.
+# same_lab OPTION…: prints the options that affect the lab. Scenarios that agree on them can share a
+# boot. The other options are only for scripts/test.
 same_lab() { sed -E 's/--(timeout [0-9]+|both-kernels|alone|real-too|figures|rarely|gate) *//g; s/ *$//' <<<"$*"; }
 
-# accelerator IMAGE   prints kvm where a kernel really starts under it, else tcg. /dev/kvm alone proves nothing: some virtual machines have one
-# on which firmware runs and kernels hang. IMAGE is one of scripts/vm-image, whose kernel speaks on the serial port.
+# accelerator IMAGE: prints kvm if a kernel boots under KVM, otherwise tcg. In some virtual machines
+# /dev/kvm exists and runs firmware, but kernels hang. IMAGE comes from scripts/vm-image, whose
+# kernel logs to the serial port.
 accelerator() {
   local work pid tries found=tcg
   [ -w /dev/kvm ] || { echo tcg && return; }

@@ -1,4 +1,4 @@
-# Sourced by demo.sh: machines, cluster, requests, what is measured and expected.
+# Library for demo.sh: machines, cluster, probes, figures and checks.
 # shellcheck shell=bash
 
 EXPECTED=0 BROKEN=0 LINE='' MADE=() WATCHES=() PROBE='' OFF=''
@@ -18,32 +18,33 @@ trap 'exit 130' INT TERM
 now_ms() { local _micros=${EPOCHREALTIME/./} && printf -v "$1" %s $((_micros / 1000)); }
 step() { local now && now_ms now && printf '\n[%3d.%d s] %s\n' $(((now - BEGIN) / 1000)) $(((now - BEGIN) / 100 % 10)) "$*"; }
 figure() { printf 'figure %s %s\n' "$1" "$2"; }
-verdict() { # HELD TEXT
+verdict() { # yes|no TEXT
   EXPECTED=$((EXPECTED + 1))
   if [ "$1" = yes ]; then printf 'PASS %s\n' "$2"; else BROKEN=$((BROKEN + 1)) && printf 'FAIL %s\n' "$2"; fi
 }
 expect() { if "${@:2}"; then verdict yes "$1"; else verdict no "$1"; fi; }
 expect_eq() { if [ "$2" = "$3" ]; then verdict yes "$1 is '$2'"; else verdict no "$1 is '$2', not '$3'"; fi; }
 expect_le() { figure "$1" "$2" && if [ "$2" -le "$3" ] 2>/dev/null; then verdict yes "$1 is $2, at most $3"; else verdict no "$1 is '$2', not at most $3"; fi; }
-# give_up TEXT: what there is no point in going on without. The machines stay, to be looked at.
-give_up() { die 98 "$*; the machines are left as they are (cd vagrant && vagrant ssh lb1, sudo journalctl -u lvs-agent)"; }
-# wait_until SECONDS CMD…: the command is tried until it succeeds.
+# give_up TEXT: exits, and leaves the machines running for inspection.
+give_up() { die 98 "$*; the machines are still running (cd vagrant && vagrant ssh lb1, sudo journalctl -u lvs-agent)"; }
+# wait_until SECONDS CMD…: retries CMD until it succeeds.
 wait_until() {
   local end=$((SECONDS + $1))
   until "${@:2}"; do [ $SECONDS -lt $end ] && sleep 0.2 || return 1; done
 }
 
-# --- machines -------------------------------------------------------------------------------------------------------------------------------------
+# --- machines ---
 in_folder() { (cd "$ROOT/vagrant" && "$@"); }
 machine_states() { in_folder vagrant status --machine-readable | awk -F, '$3 == "state" { print $2, $4 }'; }
-# What vagrant says of ports and keys may differ after each start.
-learn_ssh() { in_folder vagrant ssh-config >"$SCRATCH/ssh" 2>/dev/null || give_up "vagrant ssh-config says nothing"; }
-# on NODE CMD…: over one connection for each machine, which is dropped when the machine does not answer for 10 s. Descriptor 8 is the end of a probe.
+# Ports and keys may change on each `vagrant up`.
+learn_ssh() { in_folder vagrant ssh-config >"$SCRATCH/ssh" 2>/dev/null || give_up "vagrant ssh-config failed"; }
+# on NODE CMD…: uses one shared ssh connection per machine, with a 10 s keepalive timeout. Closes
+# descriptor 8, which would keep a probe running.
 on() {
   ssh -F "$SCRATCH/ssh" -o ControlMaster=auto -o ControlPath="$SCRATCH/%n.sock" -o ControlPersist=60 -o ConnectTimeout=20 \
     -o ServerAliveInterval=5 -o ServerAliveCountMax=2 -o LogLevel=ERROR "$1" "${@:2}" 8>&-
 }
-# ask NODE CMD…: a question; nothing is read from this terminal.
+# ask NODE CMD…: like `on`, without stdin and stderr.
 ask() { on "$@" </dev/null 2>/dev/null; }
 run() {
   printf '    %s$ %s\n' "$1" "${*:2}"
@@ -52,20 +53,20 @@ run() {
 }
 machines_up() {
   local states down=() name state
-  states=$(machine_states) || die 98 "vagrant status failed: its words are above (vagrant/README.md)"
+  states=$(machine_states) || die 98 "vagrant status failed; see above and vagrant/README.md"
   for name in client "${NODES[@]}"; do
     state=$(awk -v name="$name" '$1 == name { print $2 }' <<<"$states")
     [ "$state" = running ] || down+=("$name")
     [ "$state" != not_created ] || MADE+=("$name")
   done
   if [ ${#down[@]} -gt 0 ]; then
-    quietly "vagrant up ${down[*]}" in_folder vagrant up --no-tty "${down[@]}" || die 98 "vagrant up failed: its last words are above; vagrant/README.md has what helps"
+    quietly "vagrant up ${down[*]}" in_folder vagrant up --no-tty "${down[@]}" || die 98 "vagrant up failed; see above and vagrant/README.md"
   fi
   learn_ssh
   for name in client "${NODES[@]}"; do wait_until $PATIENCE ask "$name" true || die 98 "$name does not answer: (cd vagrant && vagrant ssh $name)"; done
   on client tee probe.pl <"$ROOT/vagrant/probe.pl" >/dev/null
 }
-# As if the plug were pulled. `vagrant halt --force` would be no such thing: with libvirt it asks the machine to shut down first.
+# Simulates a power loss. With libvirt, `vagrant halt --force` would try a clean shutdown first.
 power_off() {
   local file
   OFF=$1
@@ -73,8 +74,8 @@ power_off() {
     case $file in
     */libvirt/id) virsh -q -c "${LIBVIRT_DEFAULT_URI:-qemu:///system}" destroy "$(cat "$file")" ;;
     */virtualbox/id) VBoxManage controlvm "$(cat "$file")" poweroff 2>/dev/null ;;
-    *) give_up "how does one cut the power of $file? I know libvirt and VirtualBox" ;;
-    esac || give_up "the power of $1 could not be cut"
+    *) give_up "cannot power off $file: only libvirt and VirtualBox are supported" ;;
+    esac || give_up "cannot power off $1"
   done
   ssh -F "$SCRATCH/ssh" -o ControlPath="$SCRATCH/%n.sock" -O exit "$1" 2>/dev/null || :
 }
@@ -86,19 +87,20 @@ power_on() {
 }
 take_down() {
   if [ -n "$KEEP" ] || [ ${#MADE[@]} = 0 ]; then
-    echo "The machines run on: cd vagrant && vagrant ssh lb1; vagrant destroy -f takes them away."
+    echo "The machines are still running. Log in with: cd vagrant && vagrant ssh lb1. Remove them with: vagrant destroy -f"
     return
   fi
   quietly "vagrant destroy ${MADE[*]}" in_folder vagrant destroy -f "${MADE[@]}" || say "vagrant destroy failed"
 }
 
-# --- cluster --------------------------------------------------------------------------------------------------------------------------------------
+# --- cluster ---
 in_cluster() { ask "$1" sudo lvs-agent status --json | jq -e .cluster >/dev/null; }
-# Those that are no members yet join, with the token that init gave, or one of `token create` where the cluster is older than this demo.
+# Joins the nodes that are not members yet, with the token from `init`, or from `token create` if
+# the cluster already exists.
 form_cluster() {
   local token='' node
   if ! in_cluster lb1; then
-    echo "    lb1\$ sudo lvs-agent init --json    # the token that it prints goes to the others on standard input"
+    echo "    lb1\$ sudo lvs-agent init --json    # its token is piped to the other nodes"
     token=$(ask lb1 sudo lvs-agent init --json | jq -r .token.token) && [ -n "$token" ] || return
   fi
   for node in "${NODES[@]:1}"; do
@@ -119,7 +121,7 @@ cluster_file() {
 address() { echo 192.168.56.$((20 + ${1#web})); }
 other() { if [ "$1" = lb1 ]; then echo lb2; else echo lb1; fi; }
 both() { "$1" lb1 "${@:2}" && "$1" lb2 "${@:2}"; }
-# The directors whose kernel has the VIP; one without power is not asked.
+# Prints the directors whose kernel has the VIP, skipping one that is powered off.
 holder() {
   local node
   for node in "${DIRECTORS[@]}"; do
@@ -127,8 +129,8 @@ holder() {
   done
 }
 holds() { [ "$(holder)" = "$1" ]; }
-# sends_to DIRECTOR SERVER, isolates DIRECTOR SERVER: the director's kernel has the server with a weight above 0, or not. Neither holds for a director
-# that does not answer.
+# sends_to DIRECTOR SERVER: the server has a weight above 0 in the director's kernel. isolates: it
+# does not. Both are false if the director does not respond.
 kernel_sends() {
   local hex
   # shellcheck disable=SC2046,SC2183 # four numbers
@@ -145,8 +147,8 @@ hears() { [ "$(status "$1" ".nodes[] | select(.name == \"$2\") | .reachable")" =
 agrees() { [ "$(status "$1" '.vips[0].holder + " " + ([.nodes[].reachable] | all | tostring)')" = "$2 true" ]; }
 vip_epoch() { status "$1" '.vips[0].epoch'; }
 
-# --- what the client and the directors see --------------------------------------------------------------------------------------------------------
-# A probe ends when its standard input does, so that none outlives this script.
+# --- measurements ---
+# A probe exits when its standard input closes, so none outlives this script.
 probe() { on client perl probe.pl $VIP 80 "$EVERY" $TIMEOUT <"$SCRATCH/$1.end" >"$SCRATCH/$1" 2>&1; }
 start_probe() {
   mkfifo "$SCRATCH/$1.end"
@@ -156,28 +158,29 @@ start_probe() {
 }
 end_probe() {
   exec 8>&-
-  wait "$PROBE" || say "the probe $1 ended badly: $(tail -n 1 "$SCRATCH/$1")"
+  wait "$PROBE" || say "the probe $1 failed: $(tail -n 1 "$SCRATCH/$1")"
   PROBE=''
   LINE=$(cat "$SCRATCH/$1") && echo "$1: $LINE"
 }
 value() { sed -n "s/.*\b$1=\([^ ]*\).*/\1/p" <<<"$2"; }
 requests() { local count && count=$(value servers "$2" | tr ',' '\n' | sed -n "s/^$1://p") && echo "${count:-0}"; }
 
-# in_group CMD…: in the background, with all that it starts in one process group, whose number is $!.
+# in_group CMD…: runs CMD in the background in its own process group, whose ID is $!.
 in_group() {
   set -m
   "$@" 8>&- &
   set +m
 }
 stamped() { local now line && while read -r line; do now_ms now && printf '%s %s\n' "$now" "$line"; done; }
-# Each director's kernel tells when it gets the VIP, keeps it for another lease, or loses it.
+# Logs when a director's kernel adds, refreshes or removes the VIP.
 tell_addresses() {
   on "$1" stdbuf -oL ip -o monitor address </dev/null 2>/dev/null | stamped |
     sed -un "s|^\([0-9]*\) Deleted.* $VIP/.*|\1 $1 lost|p;s|^\([0-9]*\) .* $VIP/.*|\1 $1 has|p" >>"$SCRATCH/holders"
 }
 watch_addresses() { in_group tell_addresses "$1" && WATCHES+=($!); }
 watch_holders() { local node && for node in "${DIRECTORS[@]}"; do watch_addresses "$node"; done; }
-# Holding begins with the first `has` and ends with `lost`, or with the last `has` where nothing follows for 10 s: a power cut.
+# A holding period runs from the first `has` to `lost`, or to the last `has` before 10 s of silence
+# (a power loss).
 most_holders() {
   sort -n "$SCRATCH/holders" | awk '
     function close_at(node, at) { printf "%.1f 1\n%.1f -1\n", from[node], at + 0.5; delete from[node] }
@@ -191,7 +194,7 @@ tell_arp() {
   on client sudo stdbuf -oL arping -b -I "$interface" $VIP </dev/null 2>/dev/null | stamped | sed -un 's/^\([0-9]*\) .*\[\(.*\)\].*/\1 \2/p' >>"$SCRATCH/arp"
 }
 watch_arp() { in_group tell_arp && WATCHES+=($!); }
-# Requests are a second apart: answers within half a second are answers to one.
+# ARP requests are a second apart, so replies within 500 ms belong to the same one.
 most_macs() {
   awk '{ if ($1 - begun > 500) { begun = $1; delete seen; count = 0 } if (!($2 in seen)) { seen[$2]; count++ } if (count > most) most = count } END { print most + 0 }' "$SCRATCH/arp"
 }

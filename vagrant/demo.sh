@@ -1,5 +1,6 @@
 #!/bin/bash
-# The demo on virtual machines: a cluster is formed, serves, loses its director, loses a web server, and gets both back. See --help.
+# The demo on virtual machines: forms a cluster, fails a director and a web server, and restores
+# both. See --help.
 set -euo pipefail
 . "$(dirname "$(readlink -f "$0")")/../scripts/lib.sh"
 . "$ROOT/vagrant/demo-lib.sh"
@@ -8,19 +9,20 @@ usage() {
   cat <<'HELP'
 Usage: vagrant/demo.sh [--json] [--keep] [--every MS]
 
-Starts those machines of vagrant/Vagrantfile that do not run, forms a cluster of them unless they are one, applies a cluster file, shows the status as
-every node tells it, sends requests from the client, cuts the power of the director that holds the VIP, crashes the web server of web1, brings both
-back, and ends with a table of what the client saw.
+Starts the Vagrantfile's machines, forms a cluster if there is none, and applies a cluster file.
+Under traffic from the client, it then powers off the active director, crashes the web server on
+web1, restores both, and prints the results.
 
-  --json      print one JSON object as the last line, with the keys of scripts/demo's, and: rejoin_ms failed_requests_return recovery_ms
-              took_over every_ms timing
-  --keep      leave the machines running that the demo has made. Without it, those that it made itself are destroyed in the end; machines that were
-              there before, running or not, stay and run
-  --every MS  a request each so many ms (default 20, and 100 where the machines are emulated: six of them on two cores carry few more)
+  --json      print a JSON object as the last line, with the keys of scripts/demo and: rejoin_ms
+              failed_requests_return recovery_ms took_over every_ms timing
+  --keep      keep the machines that the demo created; existing ones are always kept running
+  --every MS  request interval (default 20, or 100 if emulated, which is about the limit of six
+              emulated machines on two cores)
 
-The Vagrantfile's variables (LVS_BOX, LVS_REAL_SERVERS, LVS_MEMORY, LVS_DRIVER…) count here, too. vagrant/README.md says how to begin.
+The Vagrantfile's variables (LVS_BOX, LVS_REAL_SERVERS, LVS_MEMORY, LVS_DRIVER…) apply. See
+vagrant/README.md.
 
-Exit status: 0 every expectation held; 1 one did not; 2 wrong usage; 98 the machines or the cluster could not be set up, and why is said on standard error.
+Exit status: 0 passed; 1 a check failed; 2 usage error; 98 setup failed.
 HELP
 }
 
@@ -29,19 +31,20 @@ while [ $# -gt 0 ]; do
   case $1 in
   --json) JSON=yes ;;
   --keep) KEEP=yes ;;
-  --every) [[ ${2:-} =~ ^[1-9][0-9]*$ ]] && EVERY=$2 && shift || die 2 "--every wants a number of milliseconds" ;;
+  --every) [[ ${2:-} =~ ^[1-9][0-9]*$ ]] && EVERY=$2 && shift || die 2 "--every needs a number of milliseconds" ;;
   -h | --help) usage && exit ;;
   *) die 2 "unknown option $1 (vagrant/demo.sh --help)" ;;
   esac
   shift
 done
-for tool in vagrant ssh jq; do command -v $tool >/dev/null || die 98 "$tool is missing: install it (vagrant/README.md), then run me again"; done
+for tool in vagrant ssh jq; do command -v $tool >/dev/null || die 98 "$tool is missing: install it (see vagrant/README.md)"; done
 
 SERVERS=${LVS_REAL_SERVERS:-3} VIP=192.168.56.100 SEED=192.168.56.11
-[ "$SERVERS" -ge 2 ] 2>/dev/null || die 2 "LVS_REAL_SERVERS is $SERVERS, and the demo wants 2 or more"
+[ "$SERVERS" -ge 2 ] 2>/dev/null || die 2 "LVS_REAL_SERVERS is $SERVERS, but the demo needs at least 2"
 REAL_SERVERS=() && for ((i = 1; i <= SERVERS; i++)); do REAL_SERVERS+=("web$i"); done
 DIRECTORS=(lb1 lb2) NODES=(lb1 lb2 "${REAL_SERVERS[@]}")
-# Bounds of a virtual machine on hardware; an emulated one is ten times slower and the cluster has the timing profile wan, with a lease of 2 s.
+# Bounds for hardware virtualisation. Emulation is ten times slower and uses the wan profile, with a
+# 2 s lease.
 EMULATED='' TIMING=${LVS_TIMING:-lan} TIMEOUT=1000 OUTAGE_MAX=1000 ISOLATION_MAX=4000 REJOIN_MAX=30000 PATIENCE=60 CHECK='1s 500ms'
 if [ "${LVS_DRIVER:-kvm}" = qemu ]; then
   EMULATED=' (emulated)' TIMING=${LVS_TIMING:-wan} TIMEOUT=5000 OUTAGE_MAX=5000 ISOLATION_MAX=8000 REJOIN_MAX=60000 PATIENCE=300 CHECK='2s 1900ms'
@@ -50,29 +53,30 @@ fi
 EVERY=${EVERY:-20}
 
 cat <<PLAN
-This demo runs on $((SERVERS + 3)) virtual machines of this computer: a client, directors lb1 and lb2, real servers ${REAL_SERVERS[*]}. It forms a cluster, sends
-requests, cuts the power of the director that holds the VIP, crashes a web server, brings both back, and ends with a table of what the client saw.
+This demo runs on $((SERVERS + 3)) local virtual machines: a client, directors lb1 and lb2, and real servers
+${REAL_SERVERS[*]}. It forms a cluster, sends requests, powers off the active director, crashes a web
+server, and restores both.
 PLAN
 now=0 back=0 crash=0
 now_ms BEGIN
 
-step "The machines are started: vagrant up."
+step "Starting the machines: vagrant up."
 machines_up
 step "The machines are up. The client and the cluster's nodes are on 192.168.56.0/24; the VIP will be $VIP."
-step "The cluster is formed: init on lb1, join with lb1 as seed everywhere else. Who is a member already stays one."
+step "Forming the cluster: init on lb1, then join on the nodes that are not members yet."
 form_cluster || give_up "the cluster could not be formed"
 for server in "${REAL_SERVERS[@]}"; do on "$server" sudo systemctl start nginx || give_up "nginx does not start on $server"; done
 cluster_file | on lb1 tee cluster.toml >/dev/null
 run lb1 sudo lvs-agent apply cluster.toml || give_up "the cluster file was not applied"
 wait_until $PATIENCE serves || give_up "the cluster does not serve after $PATIENCE s"
 
-step "Every node tells the same of the cluster."
+step "Every node reports the same status."
 run lb1 sudo lvs-agent status || give_up "no status"
 director=$(holder)
 partner=$(other "$director")
-for node in "${NODES[@]}"; do expect "$node says that $director holds the VIP and hears everybody" wait_until 30 agrees "$node" "$director"; done
+for node in "${NODES[@]}"; do expect "$node reports $director as active and all nodes as reachable" wait_until 30 agrees "$node" "$director"; done
 
-step "The client sends a request every $EVERY ms; $director holds the VIP."
+step "The client sends a request every $EVERY ms. $director is the active director."
 watch_holders
 watch_arp
 start_probe warm
@@ -80,7 +84,7 @@ sleep 5
 end_probe warm
 expect_eq failed_requests_at_rest "$(value failed "$LINE")" 0
 
-step "The power of $director is cut, while the client goes on."
+step "Powering off $director under traffic."
 epoch=$(vip_epoch "$partner")
 start_probe cut
 sleep 2
@@ -96,13 +100,13 @@ sleep 3
 end_probe after
 expect_eq failed_requests_after_failover "$(value failed "$LINE")" 0
 
-step "$director gets its power back, while the client goes on: vagrant up $director. It rejoins by itself."
+step "Powering on $director under traffic: vagrant up $director. It rejoins automatically."
 epoch=$(vip_epoch "$partner")
 start_probe return
 power_on "$director"
 now_ms back
-expect "$director sends to every server" wait_until $((REJOIN_MAX / 1000)) sends_to_all "$director"
-expect "$director is heard by $partner" wait_until $((REJOIN_MAX / 1000)) hears "$partner" "$director"
+expect "$director has all servers in rotation" wait_until $((REJOIN_MAX / 1000)) sends_to_all "$director"
+expect "$director is reachable from $partner" wait_until $((REJOIN_MAX / 1000)) hears "$partner" "$director"
 now_ms now
 rejoin=$((now - back))
 sleep 5
@@ -110,14 +114,14 @@ end_probe return
 failed_return=$(value failed "$LINE") return_outage=$(value outage_ms "$LINE")
 expect_le rejoin_ms "$rejoin" $REJOIN_MAX
 expect_eq failed_requests_return "$failed_return" 0
-expect "$partner has held the VIP all the time" test "$(holder) $(vip_epoch "$partner")" = "$partner $epoch"
+expect "the VIP has stayed on $partner" test "$(holder) $(vip_epoch "$partner")" = "$partner $epoch"
 
-step "The web server of web1 crashes: kill -9 of nginx."
+step "Crashing the web server on web1: kill -9 of nginx."
 start_probe crash
 sleep 1
 on web1 sudo systemctl kill -s KILL nginx
 now_ms crash
-expect "web1 is isolated on both directors" wait_until $PATIENCE both isolates web1
+expect "web1 is out of rotation on both directors" wait_until $PATIENCE both isolates web1
 now_ms now
 isolation=$((now - crash))
 run "$partner" sudo lvs-agent status
@@ -130,10 +134,10 @@ end_probe without
 expect_eq failed_requests_without_web1 "$(value failed "$LINE")" 0
 expect_eq requests_to_web1 "$(requests web1 "$LINE")" 0
 
-step "The web server of web1 comes back."
+step "Restarting the web server on web1."
 on web1 sudo systemctl start nginx
 now_ms back
-expect "both directors send to web1 again" wait_until $PATIENCE both sends_to web1
+expect "web1 is back in rotation on both directors" wait_until $PATIENCE both sends_to web1
 now_ms now
 recovery=$((now - back))
 figure recovery_ms "$recovery"
@@ -146,26 +150,26 @@ expect_eq holders_max "$holders_max" 1
 expect_eq arp_macs_max "$arp_macs_max" 1
 
 ok=$(if [ $BROKEN = 0 ]; then echo true; else echo false; fi)
-step "What was measured, with a request every $EVERY ms and the timing profile $TIMING"
-[ -z "$EMULATED" ] || echo "    The machines were emulated: their bounds are wider than those of virtual machines on hardware (≤ 1000 and ≤ 4000 ms)."
+step "Results, with a request every $EVERY ms and the timing profile $TIMING"
+[ -z "$EMULATED" ] || echo "    The machines were emulated, so the marked bounds are wider than the usual 1000 and 4000 ms."
 row() { printf '    %-62s %11s   %s\n' "$@"; }
 row "" measured expected
-row "power cut of $director: longest wait of the client, ms" "$outage" "≤ $OUTAGE_MAX$EMULATED"
-row "power cut: requests that failed" "$failed_failover" ""
-row "the VIP's holder before, after and at the end" "$director $partner $(holder)" "$director $partner $partner"
-row "$director back: in the cluster so long after vagrant up, ms" "$rejoin" "≤ $REJOIN_MAX$EMULATED"
-row "$director back: longest wait of the client, ms" "$return_outage" ""
-row "$director back: requests that failed" "$failed_return" 0
-row "web crash: isolated on both directors, ms" "$isolation" "≤ $ISOLATION_MAX$EMULATED"
-row "web crash: longest wait of the client, ms" "$isolation_outage" ""
-row "web crash: requests that failed" "$failed_isolation" ""
-row "web server back: in use again, ms" "$recovery" ""
-row "most holders of the VIP at any time" "$holders_max" 1
-row "most MACs that answered one ARP request for the VIP" "$arp_macs_max" 1
-row "every expectation held ($((EXPECTED - BROKEN)) of $EXPECTED)" "$ok" true
+row "power off $director: client outage, ms" "$outage" "≤ $OUTAGE_MAX$EMULATED"
+row "power off: failed requests" "$failed_failover" ""
+row "active director before, after and at the end" "$director $partner $(holder)" "$director $partner $partner"
+row "$director back: time to rejoin after vagrant up, ms" "$rejoin" "≤ $REJOIN_MAX$EMULATED"
+row "$director back: client outage, ms" "$return_outage" ""
+row "$director back: failed requests" "$failed_return" 0
+row "web crash: time until out of rotation, ms" "$isolation" "≤ $ISOLATION_MAX$EMULATED"
+row "web crash: client outage, ms" "$isolation_outage" ""
+row "web crash: failed requests" "$failed_isolation" ""
+row "web server back: time until in rotation, ms" "$recovery" ""
+row "max. directors with the VIP" "$holders_max" 1
+row "max. MACs answering one ARP request for the VIP" "$arp_macs_max" 1
+row "all checks passed ($((EXPECTED - BROKEN)) of $EXPECTED)" "$ok" true
 take_down
 if [ -n "$JSON" ]; then
-  # A figure that is no number (nothing was measured) becomes null.
+  # A missing figure becomes null.
   number() { if [[ $1 =~ ^[0-9]+$ ]]; then echo "$1"; else echo null; fi; }
   printf '{"failover_outage_ms":%s,"failed_requests_failover":%s,"isolation_ms":%s,"failed_requests_isolation":%s,"holders_max":%s,"arp_macs_max":%s,' \
     "$(number "$outage")" "$(number "$failed_failover")" "$(number "$isolation")" "$(number "$failed_isolation")" "$(number "$holders_max")" "$(number "$arp_macs_max")"

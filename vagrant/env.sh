@@ -1,5 +1,6 @@
-# Sourced: `. vagrant/env.sh` in bash, as root. Starts libvirt where nothing else does, and sets the variables with which the Vagrantfile runs the
-# box of scripts/vagrant-box, by KVM where it works and emulated where not. `vagrant/local-libvirt stop` takes it back.
+# Source this in bash as root: `. vagrant/env.sh`. It starts libvirt if necessary, and sets the
+# variables that make the Vagrantfile use the box from scripts/vagrant-box, with KVM if that works.
+# `vagrant/local-libvirt stop` undoes it.
 # shellcheck shell=bash
 if lvs_variables=$("$(dirname "${BASH_SOURCE[0]}")/local-libvirt" start); then
   eval "$lvs_variables"

@@ -1,7 +1,8 @@
 #!/usr/bin/perl
-# Sends HTTP requests at a fixed rate, each on a new connection and started when it is due, whatever became of the last. Perl as Debian always has it.
-# probe.pl ADDRESS PORT EVERY_MS TIMEOUT_MS: ends when its standard input does, and then prints one line as the lab's `probe http` does:
-# sent=N ok=N failed=N outage_ms=N outage_at_ms=N servers=web1:N,…     outage_ms: the longest time without an answer
+# Sends HTTP requests at a fixed rate, each on a new connection. Needs only Debian's base Perl.
+# Usage: probe.pl ADDRESS PORT EVERY_MS TIMEOUT_MS. When its standard input closes, it prints one
+# line like the lab's `probe http`, where outage_ms is the longest time without a response:
+#     sent=N ok=N failed=N outage_ms=N outage_at_ms=N servers=web1:N,…
 use strict;
 use warnings;
 use Errno qw(EINPROGRESS EAGAIN);
@@ -32,7 +33,7 @@ sub begin {
     $open{ fileno $socket } = { socket => $socket, start => now(), asked => 0, heard => '' };
 }
 
-# The connection is over: the answer counts if it is one with status 200.
+# Handles a closed connection. Only a response with status 200 counts.
 sub finish {
     my ($key, $request) = @_;
     delete $open{$key};

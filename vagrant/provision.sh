@@ -1,10 +1,10 @@
 #!/bin/bash
-# What a person does on each machine before the cluster is formed. Run there as root by `vagrant up`: provision.sh ROLE ADDRESS TIMING
+# Prepares a machine for the cluster. `vagrant up` runs it as root: provision.sh ROLE ADDRESS TIMING
 set -euo pipefail
 ROLE=$1 ADDRESS=$2 TIMING=$3
 export DEBIAN_FRONTEND=noninteractive
 
-# need COMMAND:PACKAGE…: installs what the box lacks; the box of scripts/vagrant-box has it all and asks no mirror.
+# need COMMAND:PACKAGE…: installs missing packages. The box from scripts/vagrant-box has them all.
 need() {
   local pair missing=()
   for pair in "$@"; do PATH=$PATH:/usr/sbin command -v "${pair%%:*}" >/dev/null || missing+=("${pair#*:}"); done
@@ -24,7 +24,7 @@ esac
 
 if [ "$ROLE" != client ]; then
   apt-get install -y -q --no-install-recommends /tmp/lvs-agent.deb
-  # The interface has another name in each kind of virtual machine; the cluster file calls it lan.
+  # The interface name depends on the provider. The cluster file calls it lan.
   interface=$(ip -o -4 addr show to "$ADDRESS" | awk '{ print $2; exit }')
   case $ROLE in
   director) lvs-agent configure --roles director --address "$ADDRESS" --interface "$interface" --timing "$TIMING" ;;
