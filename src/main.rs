@@ -2,31 +2,25 @@
 
 use anyhow::Context;
 use clap::Parser;
-use lvs_agent::{
-    agent::{self, AgentError},
-    base::errors::with_sources,
-    base::io::{
-        memory,
-        privilege::{AGENT, allow_many_files, give_up},
-    },
-    cli::{self, Args, CliCommand, CommandFailure, Exit, args::LogArgs},
-    config::{AgentConfig, LoadError, load_agent},
-    guard::{self, GuardOptions, RunnerCommand, WorkerCommand, io::notify::ServiceManager, report::Word},
-    health::io::script_runner,
-    model::node::guard_addr,
-};
+use lvs_worker::AgentError;
+use lvs_base::{errors::with_sources, io::{memory, privilege::{AGENT, allow_many_files, give_up}}};
+use lvs_cli::{Args, CliCommand, CommandFailure, Exit, args::LogArgs};
+use lvs_model::{config::{AgentConfig, LoadError, load_agent}, node::guard_addr};
+use lvs_vip::guard::{self, GuardOptions, RunnerCommand, WorkerCommand, io::notify::ServiceManager, report::Word};
+use lvs_health::io::script_runner;
 use std::{ffi::OsString, path::Path, process::ExitCode};
 
 fn main() -> ExitCode {
+    lvs_base::build_info::set_commit(option_env!("LVS_AGENT_COMMIT").unwrap_or_default());
     let args = match Args::try_parse() {
         Ok(args) => args,
-        Err(error) => return cli::wrong_usage(&error),
+        Err(error) => return lvs_cli::wrong_usage(&error),
     };
     match &args.command {
         CliCommand::Run(log) => ended(&args, log, |config| start_guard(config, |process| args.for_child(process, log))),
         CliCommand::Worker(log) => ended(&args, log, |config| start_worker(config, &args)),
         CliCommand::ScriptRunner(log) => ended(&args, log, |config| Ok(script_runner::run(config.scripts.as_ref())?)),
-        _ => cli::run(&args),
+        _ => lvs_cli::run(&args),
     }
 }
 
@@ -52,8 +46,8 @@ fn start_worker(config: AgentConfig, args: &Args) -> anyhow::Result<()> {
     // I/O has its own threads.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let (path, socket) = (args.config_path(), args.socket.clone());
-    let reread: agent::Reread = Box::new(move || with_socket(load_agent(&path), socket.as_deref()).ok());
-    Ok(runtime.context("cannot start the runtime")?.block_on(agent::run(config, reread))?)
+    let reread: lvs_worker::Reread = Box::new(move || with_socket(load_agent(&path), socket.as_deref()).ok());
+    Ok(runtime.context("cannot start the runtime")?.block_on(lvs_worker::run(config, reread))?)
 }
 
 /// Applies `--socket`, if given.
@@ -80,10 +74,10 @@ fn ended(args: &Args, log: &LogArgs, process: impl FnOnce(AgentConfig) -> anyhow
         Err(error) => {
             let failure = error.into();
             tell_service_manager(&failure);
-            return cli::fail(&failure);
+            return lvs_cli::fail(&failure);
         }
     };
-    cli::log::start(log, &config.log);
+    lvs_cli::log::start(log, &config.log);
     match process(config) {
         Ok(()) => Exit::Ok.into(),
         Err(error) => {

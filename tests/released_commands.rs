@@ -1,7 +1,7 @@
 //! Replays the recorded commands of every release against a mock agent. Each must exit with the
 //! same code and print at least the same JSON.
 
-#[path = "../src/releases/fixtures.rs"]
+#[path = "../cluster-tests/tests/releases/fixtures.rs"]
 #[expect(dead_code, reason = "the library's tests use the rest")]
 mod fixtures;
 

@@ -1,17 +1,10 @@
 //! Measures the cost of a renewal in `Leases` alone: allocations, and time with `--release`. One
 //! director holds all groups and two others vote.
 
-use lvs_agent::{
-    clock::BootInstant,
-    guard::{
-        effect::Effect,
-        leases::{LeaseEvent, Leases, Moment},
-        protocol::GroupOrder,
-    },
-    kernel::fence::Packets,
-    model::{NodeId, OnQuorumLoss, TimingProfile, VipGroup, VrrpPriority},
-    vip::{LeaseMembership, LeaseMessage, MembershipId},
-};
+use lvs_base::clock::BootInstant;
+use lvs_vip::{guard::{effect::Effect, leases::{LeaseEvent, Leases, Moment}, protocol::GroupOrder}, lease::LeaseMessage};
+use lvs_dataplane::kernel::fence::Packets;
+use lvs_model::{NodeId, OnQuorumLoss, TimingProfile, VipGroup, VrrpPriority, LeaseMembership, MembershipId};
 use std::{
     alloc::{GlobalAlloc, Layout, System},
     collections::{BTreeMap, VecDeque},

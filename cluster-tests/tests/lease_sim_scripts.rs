@@ -2,11 +2,8 @@
 //! holders without its rule, and one with it.
 
 use cluster_tests::sim::{Options, TTL, Violated, dice::Dice, log::LogRuleToggles, rules::one_group, world::World};
-use lvs_agent::{
-    guard::leases::LeaseEvent,
-    model::NodeId,
-    vip::{LeaseMessage, rule_toggles::RuleToggles},
-};
+use lvs_vip::{guard::leases::LeaseEvent, lease::{LeaseMessage, rule_toggles::RuleToggles}};
+use lvs_model::NodeId;
 use std::collections::BTreeSet;
 
 /// The initial holder, which the scripts partition from the rest.

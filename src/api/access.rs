@@ -1,7 +1,8 @@
 //! Authentication and authorisation of requests. Local and remote clients share the same routes.
 
 use super::{MAX_REQUEST_BYTES, failure::FailureResponse};
-use crate::{link::certificate::Certificate, model::Access};
+use lvs_transport::certificate::Certificate;
+use lvs_model::Access;
 use axum::{
     body::{Body, to_bytes},
     extract::{Request, State},

@@ -12,15 +12,11 @@ use super::{
     status::Status,
     switchover::{NextHolder, NodeMaintenanceAnswer, NodeMaintenanceRequest, SwitchoverAnswer, SwitchoverRequest},
 };
-use crate::{
-    base::shared::Shared,
-    events::EventHistory,
-    kernel::listing::WantedConnections,
-    members::Backup,
-    model::{IdentityName, Level, NodeName, Roles, ServiceName, TokenId, VipName},
-    rules::{RuleSet, Warning},
-    verify::Verification,
-};
+use lvs_model::{shared::Shared, IdentityName, Level, NodeName, Roles, ServiceName, TokenId, VipName, state::{RuleSet, Warning}};
+use lvs_events::EventHistory;
+use lvs_dataplane::kernel::listing::WantedConnections;
+use lvs_cluster::members::Backup;
+use crate::verification::Verification;
 use async_trait::async_trait;
 use std::net::SocketAddr;
 use zeroize::Zeroizing;

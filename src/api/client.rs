@@ -19,13 +19,10 @@ use super::{
     switchover::{NextHolder, NodeMaintenanceAnswer, NodeMaintenanceRequest, SwitchoverAnswer, SwitchoverRequest},
     switchover_deadline,
 };
-use crate::{
-    config::cluster::MAX_FILE_BYTES,
-    events::EventHistory,
-    kernel::listing::WantedConnections,
-    model::{IdentityName, NodeName, Roles, ServiceName, TokenId, VipName},
-    verify::Verification,
-};
+use lvs_model::{config::cluster::MAX_FILE_BYTES, IdentityName, NodeName, Roles, ServiceName, TokenId, VipName};
+use lvs_events::EventHistory;
+use lvs_dataplane::kernel::listing::WantedConnections;
+use crate::verification::Verification;
 use connect::AgentEndpoint;
 use hyper::{Method, body::Bytes};
 use serde::{Serialize, de::DeserializeOwned};

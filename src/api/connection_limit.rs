@@ -1,9 +1,6 @@
 //! Limits a listener's connections, in total and per source address.
 
-use crate::base::{
-    host::host,
-    per_source::{PerSource, Share},
-};
+use lvs_base::{host::host, per_source::{PerSource, Share}};
 use std::{net::IpAddr, sync::Arc};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 

@@ -1,6 +1,6 @@
 //! Errors of admin operations.
 
-use crate::rules::CommandRefusal;
+use lvs_model::state::CommandRefusal;
 
 /// The reason why the agent refused or failed a request.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]

@@ -1,7 +1,7 @@
 //! Converts errors to HTTP responses with an [`ErrorBody`].
 
 use super::{AdminError, message::ErrorBody};
-use crate::config::Problems;
+use lvs_model::config::Problems;
 use axum::{
     Json,
     extract::rejection::{JsonRejection, PathRejection, QueryRejection},

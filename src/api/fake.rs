@@ -9,23 +9,12 @@ use super::{
     NodeIpvs, NodeTable, NodeZeroed, RemoteAdmin, RulesAdmin, SecurityAdmin, ServerOfService, ServersAdmin, Status, TokenMade,
     TokenRequest, TokenStatus, WithdrawAnswer, ZeroRequest, status::sample,
 };
-use crate::{
-    base::shared::Shared,
-    clock::{BootClock, Clock},
-    events::EventHistory,
-    kernel::listing::WantedConnections,
-    link::{
-        authority::{Authority, NodeSubject, request},
-        certificate::{Certificate, Subject},
-        io::files,
-        node_key::NodeKey,
-        tls::{Credentials, Presented, Trust},
-        token::JoinToken,
-    },
-    model::{Access, IdentityName, KeyId, Maintenance, NodeId, NodeName, Role, Roles, ServiceName, TokenId},
-    rules::{CommandRefusal, RuleSet, SecurityRefusal, Warning},
-    verify::Verification,
-};
+use lvs_model::{shared::Shared, Access, IdentityName, KeyId, Maintenance, NodeId, NodeName, Role, Roles, ServiceName, TokenId, state::{CommandRefusal, RuleSet, SecurityRefusal, Warning}};
+use lvs_base::clock::{BootClock, Clock};
+use lvs_events::EventHistory;
+use lvs_dataplane::kernel::listing::WantedConnections;
+use lvs_transport::{authority::{Authority, NodeSubject, request}, certificate::{Certificate, Subject}, io::files, node_key::NodeKey, tls::{Credentials, Presented, Trust}, token::JoinToken};
+use crate::verification::Verification;
 use async_trait::async_trait;
 use std::{
     collections::BTreeMap,
@@ -40,24 +29,24 @@ use std::{
 use tokio::sync::Notify;
 use zeroize::Zeroizing;
 
-pub(crate) struct Fake {
-    pub(crate) outside: bool,
-    pub(crate) rules: Mutex<(u64, Shared<RuleSet>)>,
+pub struct Fake {
+    pub outside: bool,
+    pub rules: Mutex<(u64, Shared<RuleSet>)>,
     /// Returned for any configuration.
-    pub(crate) warnings: Mutex<Vec<Warning>>,
+    pub warnings: Mutex<Vec<Warning>>,
     /// `join` blocks until this is notified.
-    pub(crate) gate: Notify,
-    pub(crate) finished: AtomicUsize,
+    pub gate: Notify,
+    pub finished: AtomicUsize,
     /// The token passed to the last `join`.
-    pub(crate) joined_with: Mutex<Option<Zeroizing<String>>>,
-    pub(crate) authority: Authority,
-    pub(crate) status: Mutex<Status>,
-    pub(crate) tokens: Mutex<BTreeMap<TokenId, TokenStatus>>,
-    pub(crate) identities: Mutex<BTreeMap<IdentityName, IdentityStatus>>,
-    pub(crate) maintenance: Mutex<BTreeMap<ServerOfService, Maintenance>>,
-    pub(crate) events: Mutex<EventHistory>,
+    pub joined_with: Mutex<Option<Zeroizing<String>>>,
+    pub authority: Authority,
+    pub status: Mutex<Status>,
+    pub tokens: Mutex<BTreeMap<TokenId, TokenStatus>>,
+    pub identities: Mutex<BTreeMap<IdentityName, IdentityStatus>>,
+    pub maintenance: Mutex<BTreeMap<ServerOfService, Maintenance>>,
+    pub events: Mutex<EventHistory>,
     /// The connection count reported for every drained server.
-    pub(crate) connections: AtomicUsize,
+    pub connections: AtomicUsize,
 }
 
 impl Default for Fake {
@@ -87,7 +76,7 @@ fn unix_now() -> Duration {
 
 impl Fake {
     /// Returns the TLS credentials of node d1.
-    pub(crate) fn credentials(&self) -> Credentials {
+    pub fn credentials(&self) -> Credentials {
         let key = NodeKey::generate();
         let (name, roles) = ("d1".parse().unwrap(), Roles::new([Role::Director]).unwrap());
         let subject = NodeSubject { cluster_id: "c1", name: &name, id: NodeId(1), roles: &roles };
@@ -174,7 +163,7 @@ impl ServersAdmin for Fake {
 
 #[async_trait]
 impl MembersAdmin for Fake {
-    async fn init(&self, _level: crate::model::Level) -> Result<InitAnswer, AdminError> {
+    async fn init(&self, _level: lvs_model::Level) -> Result<InitAnswer, AdminError> {
         if !self.outside {
             return Err(AdminError::InCluster("c1".to_owned()));
         }
@@ -361,16 +350,16 @@ impl Fake {
 }
 
 /// A temporary directory for one test's socket.
-pub(crate) struct SocketDir(PathBuf);
+pub struct SocketDir(PathBuf);
 
 impl SocketDir {
-    pub(crate) fn new(test: &str) -> Self {
+    pub fn new(test: &str) -> Self {
         let directory = std::env::temp_dir().join(format!("lvs-agent-{}-{test}", std::process::id()));
         std::fs::create_dir_all(&directory).unwrap();
         Self(directory)
     }
 
-    pub(crate) fn socket(&self) -> PathBuf {
+    pub fn socket(&self) -> PathBuf {
         self.0.join("run/agent.sock")
     }
 }

@@ -1,6 +1,9 @@
 //! Protocol and storage versions that two builds must share to work together.
 
-use crate::{guard::protocol::GUARD_CHANNEL, link::datagram, model::Level, peers::hello::PROTOCOL_VERSION, raft};
+use lvs_vip::guard::protocol::GUARD_CHANNEL;
+use lvs_transport::datagram;
+use lvs_model::Level;
+use lvs_cluster::{rpc::hello::PROTOCOL_VERSION, raft};
 use serde::{Deserialize, Serialize};
 
 /// The version of each format.

@@ -1,12 +1,7 @@
 //! Request and response bodies of the IPVS routes.
 
-use crate::{
-    kernel::{
-        ServiceKey,
-        listing::{IpvsState, Listing, WantedConnections},
-    },
-    model::{NodeName, Protocol},
-};
+use lvs_dataplane::kernel::{ServiceKey, listing::{IpvsState, Listing, WantedConnections}};
+use lvs_model::{NodeName, Protocol};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 

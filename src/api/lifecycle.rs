@@ -1,6 +1,6 @@
 //! Requests and responses of upgrade, backup and recovery.
 
-use crate::model::{Level, NodeName};
+use lvs_model::{Level, NodeName};
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;

@@ -1,9 +1,6 @@
 //! Request and response bodies for draining, disabling and reweighting real servers.
 
-use crate::{
-    model::{Halt, Maintenance, MaintenanceChange, NodeName, ServerName, ServerSelector, ServiceName},
-    rules::Target,
-};
+use lvs_model::{Halt, Maintenance, MaintenanceChange, NodeName, ServerName, ServerSelector, ServiceName, state::Target};
 use serde::{Deserialize, Serialize};
 
 /// Request to drain, disable, enable or reweight servers.

@@ -1,11 +1,8 @@
 //! Request and response bodies for configuration, membership and credentials.
 
 use super::formats::Formats;
-use crate::{
-    base::build,
-    model::{Access, Fingerprint, IdentityName, Level, NodeName, Roles, ServiceName, TokenId},
-    rules::{Difference, Warning},
-};
+use lvs_base::build_info;
+use lvs_model::{Access, Fingerprint, IdentityName, Level, NodeName, Roles, ServiceName, TokenId, state::{Difference, Warning}};
 use serde::{Deserialize, Serialize};
 use std::{fmt, net::SocketAddr};
 use zeroize::Zeroizing;
@@ -257,10 +254,10 @@ impl Version {
     /// This build's version, as an agent in a cluster at `level`.
     pub fn running_at(level: Option<Level>) -> Self {
         Self {
-            version: build::version().to_owned(),
+            version: build_info::version().to_owned(),
             formats: Some(Formats::at(level.unwrap_or_default())),
             pid: Some(std::process::id()),
-            commit: build::commit().map(str::to_owned),
+            commit: build_info::commit().map(str::to_owned),
             max_level: Level::MAX,
             level,
         }
@@ -298,7 +295,7 @@ impl fmt::Debug for IdentityMade {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::Role;
+    use lvs_model::Role;
 
     #[test]
     fn debug_omits_secrets_but_json_keeps_them() {

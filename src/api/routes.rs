@@ -17,13 +17,8 @@ use super::{
     },
     status::Status,
 };
-use crate::{
-    base::shared::Shared,
-    config::{Problems, cluster},
-    events::EventHistory,
-    model::{IdentityName, Level, NodeName, Roles, TokenId},
-    rules::{Difference, RuleSet, Warning, diff, removals},
-};
+use lvs_model::{shared::Shared, config::{Problems, cluster}, IdentityName, Level, NodeName, Roles, TokenId, state::{Difference, RuleSet, Warning, diff, removals}};
+use lvs_events::EventHistory;
 use axum::{
     Extension, Json, Router,
     extract::{

@@ -7,7 +7,7 @@ use super::{
     routes::{Api, for_peer},
     switchover_deadline,
 };
-use crate::config::cluster::MAX_VIPS;
+use lvs_model::config::cluster::MAX_VIPS;
 use axum::Router;
 use hyper_util::{
     rt::{TokioIo, TokioTimer},

@@ -1,10 +1,8 @@
 //! The response of `GET /v1/status`. Users' scripts read it: add fields, but never rename them.
 
 use super::error::AdminError;
-use crate::{
-    base::build,
-    model::{Condition, Fingerprint, KeyId, Level, NodeName, Roles, VipName, ZoneName},
-};
+use lvs_base::build_info;
+use lvs_model::{Condition, Fingerprint, KeyId, Level, NodeName, Roles, VipName, ZoneName};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,
@@ -68,7 +66,7 @@ impl Status {
         Self {
             cluster: None,
             this,
-            version: build::version().to_owned(),
+            version: build_info::version().to_owned(),
             nodes: Vec::new(),
             vips: Vec::new(),
             services: Vec::new(),
@@ -245,8 +243,8 @@ pub use services::{
 mod vrrp;
 pub use vrrp::{VrrpRouterStatus, VrrpState, VrrpStatus};
 
-#[cfg(test)]
-pub(crate) mod sample;
+#[cfg(any(test, feature = "testing"))]
+pub mod sample;
 
 #[cfg(test)]
 mod tests;

@@ -1,7 +1,7 @@
 //! Request and response bodies for switchover and node maintenance.
 
 use super::maintenance::ServerOfService;
-use crate::model::{NodeName, VipName};
+use lvs_model::{NodeName, VipName};
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 

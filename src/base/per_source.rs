@@ -37,7 +37,7 @@ impl<K: Ord + Copy> PerSource<K> {
     }
 
     /// The number of sources that hold a permit.
-    #[cfg(test)]
+    #[cfg(any(test, feature = "testing"))]
     pub fn sources(&self) -> usize {
         lock(&self.counts).len()
     }

@@ -8,7 +8,6 @@ mod ipvs;
 mod lifecycle;
 mod membership;
 mod moves;
-mod names;
 mod notify;
 mod realserver;
 mod security;
@@ -29,10 +28,8 @@ pub use security::{
 };
 pub use servers::{CheckArgs, DrainArgs, ExplainArgs, ServersArgs, WeightArgs};
 
-use crate::{
-    base::build,
-    model::{DurationText, NodeName, ServiceName},
-};
+use lvs_base::build_info;
+use lvs_model::{DurationText, NodeName, ServiceName};
 use clap::{Args as ClapArgs, Parser, Subcommand, ValueEnum};
 use events::EVENTS_HELP;
 use help::{
@@ -54,7 +51,7 @@ const WHICH_AGENT: &str = "Global options";
 /// Runs on directors, which hold the VIPs and forward traffic with IPVS, and on real servers. Most
 /// commands talk to the agent on this node, or to a remote one with --server.
 #[derive(Clone, PartialEq, Eq, Debug, Parser)]
-#[command(name = "lvs-agent", version = build::version(), after_help = EXIT_CODES, max_term_width = 100)]
+#[command(name = "lvs-agent", version = build_info::version(), after_help = EXIT_CODES, max_term_width = 100)]
 pub struct Args {
     /// Path of agent.toml [default: /etc/lvs-agent/agent.toml].
     #[arg(long, global = true, env = "LVS_AGENT_CONFIG", hide_env_values = true, value_name = "PATH", help_heading = WHICH_AGENT)]
@@ -211,7 +208,7 @@ pub enum LogFormat {
 #[derive(Clone, PartialEq, Eq, Debug, Default, ClapArgs)]
 pub struct LogArgs {
     /// Log filter, overriding `log` in agent.toml: a comma-separated list of LEVEL or MODULE=LEVEL.
-    #[arg(long, env = "LVS_AGENT_LOG", hide_env_values = true, value_name = "FILTER", value_parser = crate::config::agent::log_filter)]
+    #[arg(long, env = "LVS_AGENT_LOG", hide_env_values = true, value_name = "FILTER", value_parser = lvs_model::config::agent::log_filter)]
     pub log: Option<String>,
     /// Log format.
     #[arg(
@@ -229,7 +226,7 @@ pub struct LogArgs {
 impl Args {
     /// Returns the path of agent.toml.
     pub fn config_path(&self) -> PathBuf {
-        self.config.clone().unwrap_or_else(|| crate::config::agent::DEFAULT_FILE.into())
+        self.config.clone().unwrap_or_else(|| lvs_model::config::agent::DEFAULT_FILE.into())
     }
 
     /// Returns the arguments with which the guard starts the child `process`.

@@ -1,10 +1,8 @@
 //! Stable exit codes, and conversion of errors to messages on stderr.
 
-use crate::{
-    api::{ClientError, UNCONFIRMED},
-    base::errors::with_sources,
-    config::{LoadError, Problems},
-};
+use lvs_api::{ClientError, UNCONFIRMED};
+use lvs_base::errors::with_sources;
+use lvs_model::config::{LoadError, Problems};
 use std::process::ExitCode;
 
 /// The exit codes, as `--help` lists them.
@@ -97,7 +95,7 @@ impl From<LoadError> for CommandFailure {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::ErrorBody;
+    use lvs_api::ErrorBody;
     use std::{io, time::Duration};
 
     #[test]

@@ -15,7 +15,7 @@ const QUIET: &str = "openraft=error,openraft::raft::raft_inner=off,chitchat=warn
 pub fn start(args: &LogArgs, configured: &str) {
     let wanted = args.log.as_deref().unwrap_or(configured);
     let filter =
-        EnvFilter::try_new(format!("{QUIET},{wanted}")).unwrap_or_else(|_| EnvFilter::new(crate::config::agent::DEFAULT_LOG));
+        EnvFilter::try_new(format!("{QUIET},{wanted}")).unwrap_or_else(|_| EnvFilter::new(lvs_model::config::agent::DEFAULT_LOG));
     let colours = terminal::colours(&stderr());
     let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(move || Escaping { colours }).with_ansi(colours);
     // Fails only if a subscriber is already installed, which is harmless.

@@ -3,7 +3,7 @@
 //! Everything passes through [`printable`], so no command can forget to escape control characters.
 
 use super::{CommandFailure, Exit};
-use crate::base::text::characters::{escape, is_unsafe};
+use lvs_base::text::characters::{escape, is_unsafe};
 use std::{
     borrow::Cow,
     io::{self, BufRead, IsTerminal, Read, Write, stderr, stdin, stdout},

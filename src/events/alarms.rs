@@ -1,6 +1,6 @@
 //! Turns the start and the end of critical conditions into events. Pure.
 
-use crate::model::{Condition, ConditionKey, Event, EventKind, NodeName, Severity};
+use lvs_model::{Condition, ConditionKey, Event, EventKind, NodeName, Severity};
 use std::collections::BTreeMap;
 
 /// The critical conditions that have been announced.
@@ -48,7 +48,7 @@ impl AlarmChange {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::Scope;
+    use lvs_model::Scope;
 
     fn down(service: &str, severity: Severity, message: &str) -> Condition {
         Condition {

@@ -1,6 +1,6 @@
 //! Merges the event records of several nodes. Pure.
 
-use crate::model::{Event, EventKind, NodeName};
+use lvs_model::{Event, EventKind, NodeName};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

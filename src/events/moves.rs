@@ -1,7 +1,7 @@
 //! Tracks this node's state for each VIP group, and decides which change to send to a receiver
 //! next. Pure.
 
-use crate::model::{GroupMove, Holding, MoveState, MoveSubject, Obstacles, Ownership, SyncName, VipGroup, VipName};
+use lvs_model::{GroupMove, Holding, MoveState, MoveSubject, Obstacles, Ownership, SyncName, VipGroup, VipName};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// keepalived's default priority, reported for leases, which have none.
@@ -176,10 +176,7 @@ fn state_together(sync: &SyncName, count: usize, members: &[&GroupMove]) -> Grou
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        model::VrrpInstance,
-        rules::fixture::{name, vip},
-    };
+    use lvs_model::{VrrpInstance, state::fixture::{name, vip}};
 
     const HELD: Holding = Holding::Held { epoch: 5, since_unix_ms: 1000 };
 

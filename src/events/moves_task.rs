@@ -5,12 +5,9 @@ use super::{
     io::fifo::Fifo,
     moves::{MoveStates, Told, note},
 };
-use crate::{
-    base::{errors::with_sources, io::durable},
-    health::io::script::ScriptRunner,
-    model::{GroupMove, MoveReceiver, MoveState, MoveSubject, MoveTarget, Obstacles, Ownership, ScriptName, VipName},
-    rules::ClusterState,
-};
+use lvs_base::{errors::with_sources, io::durable};
+use lvs_health::io::script::ScriptRunner;
+use lvs_model::{GroupMove, MoveReceiver, MoveState, MoveSubject, MoveTarget, Obstacles, Ownership, ScriptName, VipName, state::ClusterState};
 use futures_util::future::join_all;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -304,7 +301,7 @@ async fn save(file: &Path, told: Told) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::Holding;
+    use lvs_model::Holding;
 
     #[test]
     fn failed_groups_back_off_independently() {

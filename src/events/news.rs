@@ -1,7 +1,7 @@
 //! Filters already seen events out of repeated, overlapping queries. Pure.
 
 use super::merge::is_same_sight;
-use crate::model::Event;
+use lvs_model::Event;
 use std::collections::BTreeMap;
 
 /// Maximum events remembered: more than can occur while one is still arriving late.
@@ -42,7 +42,7 @@ impl News {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::EventKind;
+    use lvs_model::EventKind;
 
     fn event(id: &str, unix_ms: u64, kind: EventKind) -> Event {
         Event::new(id.to_owned(), unix_ms, &"d1".parse().unwrap(), kind, "r1", "text")

@@ -8,7 +8,7 @@
 //! send instead. Such a node always sends, so upgraded nodes leave the sending to it.
 
 use super::{merge::WITNESSED_WITHIN_MS, news::News};
-use crate::model::{Event, NodeName, notify::public_key};
+use lvs_model::{Event, NodeName, notify::public_key};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +21,7 @@ pub struct Progress {
     pub tells: bool,
 }
 
-/// A node's progress for each of its receivers, by [`crate::model::NotifyTarget::key`].
+/// A node's progress for each of its receivers, by [`lvs_model::NotifyTarget::key`].
 pub type HandedOver = BTreeMap<String, Progress>;
 
 /// This node's state for one receiver.
@@ -106,7 +106,7 @@ impl Notifier {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{model::EventKind, rules::fixture::name};
+    use lvs_model::{EventKind, state::fixture::name};
 
     fn event(unix_ms: u64) -> Event {
         Event::new(unix_ms.to_string(), unix_ms, &name("r1"), EventKind::ServerDown, "http/r1", "is down")

@@ -2,7 +2,7 @@
 //! discarded. Pure.
 
 use super::EventQuery;
-use crate::model::Event;
+use lvs_model::Event;
 use std::collections::BTreeSet;
 
 /// Maximum size of one half as JSON lines: a few thousand events.
@@ -73,7 +73,7 @@ fn line(event: &Event) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::EventKind;
+    use lvs_model::EventKind;
 
     fn event(n: u64) -> Event {
         let node = "d1".parse().unwrap();

@@ -4,13 +4,8 @@ use super::{
     in_path::{InPath, ServerInPath},
     schedule,
 };
-use crate::{
-    base::shared::Shared,
-    model::{Check, NodeName, VipName, Weight},
-    reconcile::VipsReady,
-    rules::{ClusterState, Target},
-    verdict::{Finding, ObserverReports, TargetObservers, asked_by, check_address},
-};
+use lvs_model::{shared::Shared, Check, NodeName, VipName, Weight, state::{ClusterState, Target}, verdict::{Finding, ObserverReports, TargetObservers, asked_by, check_address}};
+use lvs_dataplane::reconcile::VipsReady;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
@@ -146,11 +141,7 @@ pub fn peer_alarms(me: &NodeName, heard: &ObserverReports<'_>, assignments: &Ass
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        model::{CheckKind, NodeId, NodeRecord, RealServer, Role, Roles, Service},
-        rules::fixture,
-        verdict::{Observation, ObserverReport, Witnesses, observers_of_targets},
-    };
+    use lvs_model::{CheckKind, NodeId, NodeRecord, RealServer, Role, Roles, Service, state::fixture, verdict::{Observation, ObserverReport, Witnesses, observers_of_targets}};
 
     fn node(text: &str) -> NodeName {
         text.parse().unwrap()
@@ -170,7 +161,7 @@ mod tests {
                     roles,
                     addr,
                     zone: None,
-                    key: crate::model::PublicKey([0; 32]),
+                    key: lvs_model::PublicKey([0; 32]),
                 },
             );
         }
@@ -181,7 +172,7 @@ mod tests {
         };
         let servers = [server("r1", "10.0.0.2"), server("r2", "10.0.0.3")];
         let service = Service {
-            when_down: crate::model::WhenDown::default(),
+            when_down: lvs_model::WhenDown::default(),
             name: "web".parse().unwrap(),
             check: Some(Check { port: Some(8080), timeout: second, fall: 3, ..Check::of(CheckKind::Tcp) }),
             servers: servers.into_iter().map(|server| (server.name.clone(), server)).collect(),

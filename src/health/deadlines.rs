@@ -1,7 +1,7 @@
 //! A priority queue of observer deadlines.
 
 use super::assign::TargetCheck;
-use crate::clock::BootInstant;
+use lvs_base::clock::BootInstant;
 use std::{
     cmp::Reverse,
     collections::{BinaryHeap, binary_heap::PeekMut},
@@ -42,7 +42,7 @@ impl Deadlines {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rules::fixture::target;
+    use lvs_model::state::fixture::target;
     use std::{iter::from_fn, time::Duration};
 
     #[test]

@@ -2,10 +2,7 @@
 //! lie, lag or are cut off, the verdict matches the server's real history.
 
 use super::hysteresis::{Grade, Hysteresis};
-use crate::{
-    rules::Verdict,
-    verdict::{Ballot, Finding, Observation, VoteOutcome, decide},
-};
+use lvs_model::{state::Verdict, verdict::{Ballot, Finding, Observation, VoteOutcome, decide}};
 use proptest::prelude::*;
 use std::borrow::Cow;
 

@@ -1,7 +1,7 @@
 //! Hysteresis: a target goes down after `fall` consecutive failures, and up again after `rise`
 //! consecutive successes.
 
-use crate::verdict::Finding;
+use lvs_model::verdict::Finding;
 
 /// The result of one probe.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

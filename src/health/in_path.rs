@@ -1,14 +1,9 @@
 //! The in-path check: after a passing probe, verifies that the server also responds on the VIP, or
 //! that its NAT responses return through the director.
 
-use crate::{
-    base::shared::Shared,
-    in_path::{Heard, asked_for, by, packets::AskedFor},
-    model::{Check, ForwardMethod, NodeName, RealServer, Service, VipName, check::steps::Transport},
-    reconcile::VipsReady,
-    rules::ClusterState,
-    verdict::{Cause, Reason, check_address},
-};
+use lvs_model::{shared::Shared, Check, ForwardMethod, NodeName, RealServer, Service, VipName, check::steps::Transport, state::ClusterState, verdict::{Cause, Reason, check_address}};
+use crate::path_probe::{Heard, asked_for, by, packets::AskedFor};
+use lvs_dataplane::reconcile::VipsReady;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
@@ -121,10 +116,7 @@ impl InPath {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        model::{CheckKind, Listener, Ports, Protocol},
-        rules::fixture::{cluster, name, server_of, service},
-    };
+    use lvs_model::{CheckKind, Listener, Ports, Protocol, state::fixture::{cluster, name, server_of, service}};
 
     const R1: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 21));
 

@@ -1,7 +1,7 @@
 //! Detects that this node's timers run late, in which case its probes may time out through no fault
 //! of the server.
 
-use crate::clock::BootInstant;
+use lvs_base::clock::BootInstant;
 use std::time::Duration;
 
 /// A probe that starts this long after its deadline is late.

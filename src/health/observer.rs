@@ -5,12 +5,8 @@ use super::{
     hysteresis::{Grade, Hysteresis},
     schedule,
 };
-use crate::{
-    base::shared::Shared,
-    clock::{BootInstant, BothClocks, unix_ms},
-    model::{CheckKind, Weight},
-    verdict::{Cause, Finding, Observation, Reason},
-};
+use lvs_model::{shared::Shared, CheckKind, Weight, verdict::{Cause, Finding, Observation, Reason}};
+use lvs_base::clock::{BootInstant, BothClocks, unix_ms};
 use std::{
     hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
     time::Duration,

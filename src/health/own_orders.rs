@@ -2,12 +2,8 @@
 //! down-weights itself.
 
 use super::own_services::servers_here;
-use crate::{
-    clock::unix_ms,
-    model::{ServiceName, Weight},
-    rules::{ClusterState, Target},
-    verdict::{Finding, Observation, Reason, asked_if_checked},
-};
+use lvs_base::clock::unix_ms;
+use lvs_model::{ServiceName, Weight, state::{ClusterState, Target}, verdict::{Finding, Observation, Reason, asked_if_checked}};
 use std::{
     collections::BTreeMap,
     net::IpAddr,
@@ -122,7 +118,7 @@ pub fn words(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rules::fixture::{cluster, server_of, service, target};
+    use lvs_model::state::fixture::{cluster, server_of, service, target};
 
     #[test]
     fn valid_overrides_parse_and_others_get_a_hint() {

@@ -5,13 +5,8 @@ use super::{
     own_orders::{FILE, OwnOrder, OwnServer, file_of, own_servers, words},
     own_services::{OfRules, OwnWords},
 };
-use crate::{
-    base::io::plain_file,
-    clock::{Clock, unix_ms},
-    model::{Event, EventKind, NodeName},
-    rules::{ClusterState, Target},
-    verdict::Observation,
-};
+use lvs_base::{io::plain_file, clock::{Clock, unix_ms}};
+use lvs_model::{Event, EventKind, NodeName, state::{ClusterState, Target}, verdict::Observation};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs,

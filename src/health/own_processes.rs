@@ -1,12 +1,8 @@
 //! The self-reports of a real server's agent for `process` checks.
 
 use super::{own_services::servers_here, several::worst};
-use crate::{
-    clock::unix_ms,
-    model::{Service, check::process::ProcessCheck},
-    rules::{ClusterState, Target},
-    verdict::{Finding, Observation, Reason, asked_if_checked},
-};
+use lvs_base::clock::unix_ms;
+use lvs_model::{Service, check::process::ProcessCheck, state::{ClusterState, Target}, verdict::{Finding, Observation, Reason, asked_if_checked}};
 use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
 /// The processes that a server on this node needs.
@@ -66,10 +62,7 @@ pub fn words(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        model::{Check, CheckKind},
-        rules::fixture::{cluster, server_of, service, target},
-    };
+    use lvs_model::{Check, CheckKind, state::fixture::{cluster, server_of, service, target}};
 
     #[test]
     fn local_processes_are_reported_with_start_time() {

@@ -5,13 +5,8 @@ use super::{
     own_processes::{OwnProcesses, ProcessState, own_processes, words},
     own_services::{OfRules, OwnWords},
 };
-use crate::{
-    clock::{BootInstant, Clock},
-    model::check::process::ProcessCheck,
-    rules::{ClusterState, Target},
-    tasks::blocking,
-    verdict::Observation,
-};
+use lvs_base::{clock::{BootInstant, Clock}, tasks::blocking};
+use lvs_model::{check::process::ProcessCheck, state::{ClusterState, Target}, verdict::Observation};
 use futures_util::future::select_all;
 use std::{
     collections::{BTreeMap, BTreeSet},

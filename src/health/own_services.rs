@@ -1,11 +1,7 @@
 //! Detects that a local server's listening socket has closed, before any probe can.
 
-use crate::{
-    clock::{BootInstant, BothClocks, unix_ms},
-    model::{NodeName, NodeRecord, RealServer, Service, check::steps::Transport},
-    rules::{ClusterState, Target},
-    verdict::{Finding, Observation, asked_if_checked, check_address},
-};
+use lvs_base::clock::{BootInstant, BothClocks, unix_ms};
+use lvs_model::{NodeName, NodeRecord, RealServer, Service, check::steps::Transport, state::{ClusterState, Target}, verdict::{Finding, Observation, asked_if_checked, check_address}};
 use std::{
     collections::BTreeMap,
     net::{IpAddr, SocketAddr},
@@ -160,10 +156,7 @@ impl OwnSockets {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        model::{CheckKind, check::steps::StepsCheck},
-        rules::fixture::{check, cluster, server_of, service, target},
-    };
+    use lvs_model::{CheckKind, check::steps::StepsCheck, state::fixture::{check, cluster, server_of, service, target}};
 
     fn at(seconds: u64) -> BothClocks {
         BothClocks { boot: BootInstant::from_boot(Duration::from_secs(seconds)), unix: Duration::from_secs(seconds) }
@@ -200,7 +193,7 @@ mod tests {
     #[test]
     fn override_merges_but_never_revives_a_down_server() {
         let word = |seen, weight: Option<u16>, reason: &str| {
-            let weight = weight.map(crate::model::Weight);
+            let weight = weight.map(lvs_model::Weight);
             let observation = Observation {
                 seen,
                 reason: reason.split("; ").map(Into::into).collect(),

@@ -4,11 +4,8 @@ use super::{
     io::listeners::Listeners,
     own_services::{OfRules, OwnService, OwnSockets, OwnWords, own_services},
 };
-use crate::{
-    clock::{BothClocks, Clock},
-    repeats::Repeats,
-    rules::{ClusterState, Target},
-};
+use lvs_base::{clock::{BothClocks, Clock}, repeats::Repeats};
+use lvs_model::state::{ClusterState, Target};
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;

@@ -6,12 +6,8 @@
 //! check, once the failure has lasted long enough.
 
 use super::assign::{Assignment, Assignments};
-use crate::{
-    clock::{BootInstant, BothClocks, unix_ms},
-    model::NodeName,
-    rules::Target,
-    verdict::{Cause, Finding, Observation, ObserverReports, Reason, others_find_up},
-};
+use lvs_base::clock::{BootInstant, BothClocks, unix_ms};
+use lvs_model::{NodeName, state::Target, verdict::{Cause, Finding, Observation, ObserverReports, Reason, others_find_up}};
 use std::{collections::BTreeMap, mem::take, time::Duration};
 
 /// A failure makes the other observers probe at once. If they still see none after this long, the
@@ -167,10 +163,7 @@ fn is_nearly_all(part: usize, of: usize) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        model::{Check, CheckKind, Weight},
-        verdict::ObserverReport,
-    };
+    use lvs_model::{Check, CheckKind, Weight, verdict::ObserverReport};
 
     const NO_ROUTE: &str = "no route from this node";
 

@@ -1,6 +1,6 @@
 //! Interns reasons, so that equal ones share one allocation.
 
-use crate::verdict::Reason;
+use lvs_model::verdict::Reason;
 use std::collections::BTreeSet;
 
 /// Cache size. The reasons of thousands of healthy servers differ only in their milliseconds.

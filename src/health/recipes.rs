@@ -11,7 +11,7 @@ mod redis;
 mod scram;
 mod sip;
 
-use crate::model::check::protocol::{AppProtocol, ProtocolCheck};
+use lvs_model::check::protocol::{AppProtocol, ProtocolCheck};
 use conversation::Conversation;
 use std::net::SocketAddr;
 

@@ -8,10 +8,8 @@
 //! Clock skew only spoils the staggering. Whatever the clock says, an observer's next probe starts
 //! more than half an interval after its last, and at most one period later than that.
 
-use crate::{
-    clock::{BootInstant, BothClocks},
-    verdict::stable_hash,
-};
+use lvs_base::clock::{BootInstant, BothClocks};
+use lvs_model::verdict::stable_hash;
 use std::time::Duration;
 
 /// Upper limit of the default retry delay.

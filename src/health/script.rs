@@ -2,17 +2,13 @@
 //! probe result.
 
 use super::hysteresis::Grade;
-use crate::model::{
-    Event, GroupMove, MoveSubject, ScriptName, ServerName, ServiceName, TrackName, Weight,
-    check::{MAX_ARGS, is_script_arg},
-};
-use crate::verdict::{Cause, Reason};
+use lvs_model::{Event, GroupMove, MoveSubject, ScriptName, ServerName, ServiceName, TrackName, Weight, check::{MAX_ARGS, is_script_arg}};
+use lvs_model::verdict::{Cause, Reason};
 use serde::{Deserialize, Serialize};
 use std::{net::SocketAddr, time::Duration};
 
 /// Maximum size of a request: the arguments or an event, plus under 512 bytes.
 pub const MAX_RUN_BYTES: usize = 16 << 10;
-pub const MAX_REPORT_BYTES: usize = 4 << 10;
 /// The longest timeout that a cluster file allows.
 pub const MAX_TIMEOUT: Duration = Duration::from_secs(3600);
 /// Maximum characters kept of a script's first line.
@@ -104,9 +100,6 @@ impl ScriptRun {
     }
 }
 
-/// The runner's first message: success, or its startup error.
-pub type RunnerReady = Result<(), String>;
-
 /// The outcome of a script run.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum ScriptEnd {
@@ -187,7 +180,8 @@ impl FirstLine {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{link::codec, model::EventKind};
+    use lvs_base::io::runner_channel::MAX_REPORT_BYTES;
+    use lvs_model::{codec, EventKind};
     use proptest::prelude::*;
 
     fn line(pieces: &[&[u8]]) -> String {

@@ -1,6 +1,6 @@
 //! Turns the content of secret files into values, and masks secrets that a server echoes. Pure.
 
-use crate::model::check::{MAX_ARG_BYTES, is_script_arg, secret::REDACTED};
+use lvs_model::check::{MAX_ARG_BYTES, is_script_arg, secret::REDACTED};
 
 const BOM: &[u8] = b"\xef\xbb\xbf";
 const MAX_PASSWORD_BYTES: usize = 256;

@@ -1,11 +1,7 @@
 //! Combines the results of a target's checks. A server must pass all of them.
 
 use super::assign::{Assignment, TargetCheck};
-use crate::{
-    model::Weight,
-    rules::Target,
-    verdict::{Finding, Observation, Reason},
-};
+use lvs_model::{Weight, state::Target, verdict::{Finding, Observation, Reason}};
 use std::collections::BTreeMap;
 
 /// The latest observation of each check, for targets that have several.
@@ -74,7 +70,7 @@ fn sum(of_rules: Weight, told: &[Weight]) -> Weight {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{Check, CheckKind};
+    use lvs_model::{Check, CheckKind};
 
     fn assignment() -> Assignment {
         let of = |kind: CheckKind, fingerprint: u32| Assignment {

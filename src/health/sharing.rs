@@ -47,10 +47,7 @@ fn is_same(one: &Assignment, other: &Assignment) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        model::{Check, CheckKind, Weight},
-        rules::Target,
-    };
+    use lvs_model::{Check, CheckKind, Weight, state::Target};
     use std::time::Duration;
 
     fn target(service: &str) -> TargetCheck {

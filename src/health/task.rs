@@ -18,14 +18,8 @@ use super::{
     several::FoundByCheck,
     sharing::ProbeSharers,
 };
-use crate::{
-    base::{rest::rest, shared::Shared},
-    clock::{BootInstant, BothClocks, Clock, QuickClocks},
-    model::{CheckKind, NodeName, check::file_of, tables::fill},
-    rules::Target,
-    tasks::send_news,
-    verdict::{Finding, Observation},
-};
+use lvs_base::{rest::rest, clock::{BootInstant, BothClocks, Clock, QuickClocks}, tasks::send_news};
+use lvs_model::{shared::Shared, CheckKind, NodeName, check::file_of, tables::fill, state::Target, verdict::{Finding, Observation}};
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
     path::PathBuf,

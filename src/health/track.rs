@@ -1,7 +1,7 @@
 //! Turns the poll results of this node's tracks into their effect on its fitness or VRRP priority.
 
 use super::hysteresis::{Grade, Hysteresis};
-use crate::model::{Fitness, Track, TrackName, VipGroup, VipName};
+use lvs_model::{Fitness, Track, TrackName, VipGroup, VipName};
 use std::collections::BTreeMap;
 
 /// The result of polling a track once.
@@ -138,10 +138,7 @@ pub fn added<'a>(tracks: impl Iterator<Item = &'a Track>, findings: &TrackFindin
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        model::{FileExpectation, TrackKind, VrrpInstance},
-        rules::fixture::vip,
-    };
+    use lvs_model::{FileExpectation, TrackKind, VrrpInstance, state::fixture::vip};
     use std::time::Duration;
 
     fn track(name: &str, weight: Option<i16>, vips: &[&str]) -> Track {

@@ -4,7 +4,7 @@ use super::{
     io::{script::ScriptRunner, track::Looker},
     track::{TrackFinding, TrackFindings, Tracker},
 };
-use crate::model::Track;
+use lvs_model::Track;
 use futures_util::future::join_all;
 use std::sync::Arc;
 use tokio::{
@@ -60,7 +60,7 @@ async fn follow(track: &Track, scripts: ScriptRunner, out: &watch::Sender<Arc<Tr
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{FileExpectation, TrackKind};
+    use lvs_model::{FileExpectation, TrackKind};
     use std::time::Duration;
 
     #[tokio::test]

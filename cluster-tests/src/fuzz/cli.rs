@@ -4,10 +4,8 @@
 use super::hunt::{Find, Trail, hunt, try_one};
 use anyhow::{Context, Result, bail};
 use clap::Parser;
-use lvs_agent::{
-    clock::{BootClock, Clock},
-    fuzzing::{Target, targets},
-};
+use lvs_base::clock::{BootClock, Clock};
+use crate::fuzz_targets::{Target, targets};
 use rustix::process::{Resource, Rlimit, setrlimit};
 use std::{
     cell::RefCell,

@@ -2,7 +2,7 @@
 
 use super::{meter, mutate::mutate};
 use crate::sim::dice::Dice;
-use lvs_agent::fuzzing::{Outcome, Target};
+use crate::fuzz_targets::{Outcome, Target};
 use rustix::time::{ClockId, clock_gettime};
 use std::{
     collections::BTreeSet,

@@ -11,7 +11,7 @@ use super::{
     traced::{self, Stop},
 };
 use anyhow::{Context, Result, bail};
-use lvs_agent::clock::{BootClock, BootInstant, Clock};
+use lvs_base::clock::{BootClock, BootInstant, Clock};
 use std::{fs, thread, time::Duration};
 
 /// The kernel lock to simulate.

@@ -2,7 +2,7 @@
 
 use super::probe::early;
 use anyhow::{Context, Result, anyhow};
-use lvs_agent::clock::{BootClock, Clock};
+use lvs_base::clock::{BootClock, Clock};
 use std::{fs, io, sync::mpsc, thread, time::Duration};
 
 /// Poll interval for the end of the tracing.

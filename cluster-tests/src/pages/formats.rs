@@ -32,7 +32,7 @@ const FORMATS: [Format; 2] = [
         about: "configuration of one node of an lvs-agent cluster",
         source: "docs/configuration.md",
         heading: "agent.toml",
-        file: Some(lvs_agent::config::agent::DEFAULT_FILE),
+        file: Some(lvs_model::config::agent::DEFAULT_FILE),
         example: None,
     },
     Format {

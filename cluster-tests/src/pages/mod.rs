@@ -48,10 +48,10 @@ fn run(out: &Path) -> Result<()> {
     let tree = tree();
     let epoch = std::env::var("SOURCE_DATE_EPOCH").ok();
     let changelog = fs::read_to_string(tree.join("CHANGELOG.md")).context("cannot read CHANGELOG.md")?;
-    let version = lvs_agent::cli::Args::command().get_version().context("lvs-agent has no version")?.to_owned();
+    let version = lvs_cli::Args::command().get_version().context("lvs-agent has no version")?.to_owned();
     let stamp = Stamp { date: date(epoch.as_deref(), &changelog, &version)?, version };
     write(&out.join("man"), &manual(&tree, &stamp)?)?;
-    write(&out.join("completions"), &completions::files(&lvs_agent::cli::Args::command())?)
+    write(&out.join("completions"), &completions::files(&lvs_cli::Args::command())?)
 }
 
 /// Returns the workspace root.
@@ -61,7 +61,7 @@ fn tree() -> PathBuf {
 
 /// Returns all pages with their file names.
 fn manual(tree: &Path, stamp: &Stamp) -> Result<Vec<(String, String)>> {
-    let mut root = lvs_agent::cli::Args::command();
+    let mut root = lvs_cli::Args::command();
     root.build();
     let names: Vec<String> = visible(&root).map(|command| command.get_name().to_owned()).collect();
     let mut pages = commands::pages(&root, stamp)?;

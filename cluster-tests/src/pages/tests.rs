@@ -31,7 +31,7 @@ fn listed(help: &str) -> Vec<String> {
 
 #[test]
 fn visible_commands_have_pages_and_completions() {
-    let help = lvs_agent::cli::Args::command().render_help().to_string();
+    let help = lvs_cli::Args::command().render_help().to_string();
     let commands = listed(&help);
     assert!(commands.contains(&"ca".to_owned()) && commands.len() > 10, "{commands:?}");
     let mut wanted: Vec<String> = commands.iter().map(|name| format!("lvs-agent-{name}.8")).collect();
@@ -42,7 +42,7 @@ fn visible_commands_have_pages_and_completions() {
     assert_eq!(found, wanted);
 
     let overview = plain(&page("lvs-agent.8"));
-    let completions = completions::files(&lvs_agent::cli::Args::command()).unwrap();
+    let completions = completions::files(&lvs_cli::Args::command()).unwrap();
     let files: Vec<&str> = completions.iter().map(|(file, _)| file.as_str()).collect();
     assert_eq!(files, ["lvs-agent.bash", "_lvs-agent", "lvs-agent.fish"]);
     for name in &commands {
@@ -75,12 +75,12 @@ fn bash_offers(file: &Path, words: &[&str]) -> Vec<String> {
 #[test]
 fn bash_completes_commands_and_options() {
     let folder = Folder::new("bash");
-    write(&folder.0, &completions::files(&lvs_agent::cli::Args::command()).unwrap()).unwrap();
+    write(&folder.0, &completions::files(&lvs_cli::Args::command()).unwrap()).unwrap();
     let file = folder.0.join("lvs-agent.bash");
     assert_eq!(bash_offers(&file, &["lvs-agent", "st"]), ["status"]);
     assert_eq!(bash_offers(&file, &["lvs-agent", "node", "r"]), ["remove", "rename-roles"]);
     assert_eq!(bash_offers(&file, &["lvs-agent", "run", "--log-format", ""]), ["text", "json"]);
-    let mut root = lvs_agent::cli::Args::command();
+    let mut root = lvs_cli::Args::command();
     root.build();
     let members = visible(&root).flat_map(visible);
     for command in visible(&root).chain(members) {
@@ -100,7 +100,7 @@ fn bash_completes_commands_and_options() {
 
 #[test]
 fn subcommands_appear_in_their_parents_page() {
-    let mut root = lvs_agent::cli::Args::command();
+    let mut root = lvs_cli::Args::command();
     root.build();
     let groups: Vec<&Command> = visible(&root).filter(|command| command.has_subcommands()).collect();
     assert!(groups.len() >= 5);

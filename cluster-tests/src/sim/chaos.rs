@@ -1,11 +1,8 @@
 //! Random faults and Raft activity.
 
 use super::{TTL, world::Event, world::World};
-use lvs_agent::{
-    guard::leases::LeaseEvent,
-    model::{Fitness, NodeId},
-    vip::LeaseTiming,
-};
+use lvs_vip::{guard::leases::LeaseEvent, lease::LeaseTiming};
+use lvs_model::{Fitness, NodeId};
 use std::{collections::BTreeSet, time::Duration};
 
 /// The range of voter counts. Two directors vote alone while they replace a real server as the

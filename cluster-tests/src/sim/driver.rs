@@ -8,12 +8,9 @@ use super::{
     node::{Doing, who_listens_at},
     world::{Event, World},
 };
-use lvs_agent::{
-    guard::{effect::Effect, leases::LeaseEvent, placement::Placement},
-    kernel::io::address::lifetime,
-    model::{NodeId, VipName},
-    vip::LeaseMessage,
-};
+use lvs_vip::{guard::{effect::Effect, leases::LeaseEvent, placement::Placement}, lease::LeaseMessage};
+use lvs_dataplane::kernel::io::address::lifetime;
+use lvs_model::{NodeId, VipName};
 use std::{
     collections::{BTreeSet, VecDeque},
     time::Duration,

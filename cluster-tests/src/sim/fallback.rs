@@ -6,11 +6,9 @@ use super::{
     dice::Dice,
     fallback_rules::{Rules, Violation},
 };
-use lvs_agent::{
-    clock::BootInstant,
-    model::{Fitness, NodeId},
-    vip::{ArpSeen, Circumstances, Fallback, FallbackEffect, FallbackEvent, LeaseSide, LeaseTiming, Standing},
-};
+use lvs_base::clock::BootInstant;
+use lvs_model::{Fitness, NodeId};
+use lvs_vip::lease::{ArpSeen, Circumstances, Fallback, FallbackEffect, FallbackEvent, LeaseSide, LeaseTiming, Standing};
 use std::{collections::BTreeMap, time::Duration};
 
 /// Simulator time in microseconds.

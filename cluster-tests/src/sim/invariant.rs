@@ -10,7 +10,9 @@
 //! handed-over address must go [`LINGERS`] after the fence closed.
 
 use super::{TTL, Violation, kernel::OnInterface, rules::place, world::World};
-use lvs_agent::{clock::BootInstant, guard::group_state::LINGERS, model::VipName};
+use lvs_base::clock::BootInstant;
+use lvs_vip::guard::group_state::LINGERS;
+use lvs_model::VipName;
 use std::{net::IpAddr, time::Duration};
 
 /// The retry delay after a refused removal, plus the time that the retry takes.
@@ -98,7 +100,7 @@ impl World {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lvs_agent::vip::LeaseTiming;
+    use lvs_vip::lease::LeaseTiming;
 
     #[test]
     fn shortest_reserve_matches_the_agent() {

@@ -2,7 +2,8 @@
 //! an address can outlast its lease.
 
 use super::Nanos;
-use lvs_agent::{clock::BootInstant, model::VipName};
+use lvs_base::clock::BootInstant;
+use lvs_model::VipName;
 use std::{collections::BTreeMap, net::IpAddr};
 
 #[derive(Clone, Debug)]

@@ -7,10 +7,8 @@ use super::{
     node::listens_at,
     world::{Event, World},
 };
-use lvs_agent::{
-    model::NodeId,
-    vip::{LeaseMembership, LeaseMessage, MembershipId, message::RefusalReason},
-};
+use lvs_model::{NodeId, LeaseMembership, MembershipId};
+use lvs_vip::lease::{LeaseMessage, message::RefusalReason};
 use std::collections::BTreeSet;
 
 /// The non-voter's ID, which no node has.

@@ -3,10 +3,8 @@
 //! but which node has stored what, and when a leader may proceed, follow Raft.
 
 use super::{Nanos, node::listens_at};
-use lvs_agent::{
-    model::NodeId,
-    vip::{LeaseMembership, MembershipId, majority_of_each},
-};
+use lvs_model::{NodeId, LeaseMembership, MembershipId};
+use lvs_vip::lease::majority_of_each;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The voter sets of a membership entry: one, or two during joint consensus.

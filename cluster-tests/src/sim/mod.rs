@@ -22,7 +22,7 @@ pub mod verdicts;
 pub mod world;
 
 use log::LogRuleToggles;
-use lvs_agent::vip::rule_toggles::RuleToggles;
+use lvs_vip::lease::rule_toggles::RuleToggles;
 use std::net::IpAddr;
 
 /// Simulator time since the start.

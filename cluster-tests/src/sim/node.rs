@@ -1,15 +1,9 @@
 //! A simulated node: a drifting clock, a guard that runs the real `Leases`, a worker and a kernel.
 
 use super::{Nanos, Options, TTL, kernel::Kernel, liar::LIAR};
-use lvs_agent::{
-    clock::BootInstant,
-    guard::{
-        effect::Effect,
-        kernel_queue::KernelQueue,
-        leases::{LeaseEvent, Leases, Moment},
-    },
-    model::{NodeId, TimingProfile, VipName},
-};
+use lvs_base::clock::BootInstant;
+use lvs_vip::guard::{effect::Effect, kernel_queue::KernelQueue, leases::{LeaseEvent, Leases, Moment}};
+use lvs_model::{NodeId, TimingProfile, VipName};
 use std::{collections::VecDeque, net::SocketAddr, time::Duration};
 
 /// A piecewise linear clock: `offset + rate · time`.

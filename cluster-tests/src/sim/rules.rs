@@ -6,11 +6,9 @@ use super::{
     dice::Dice,
     world::{Event, World},
 };
-use lvs_agent::{
-    guard::{leases::LeaseEvent, placement::Placement, protocol::GroupOrder},
-    kernel::fence::Packets,
-    model::{NodeId, OnQuorumLoss, VipGroup, VipName, VrrpPriority},
-};
+use lvs_vip::guard::{leases::LeaseEvent, placement::Placement, protocol::GroupOrder};
+use lvs_dataplane::kernel::fence::Packets;
+use lvs_model::{NodeId, OnQuorumLoss, VipGroup, VipName, VrrpPriority};
 use std::{collections::BTreeSet, net::IpAddr};
 
 const INTERFACE: &str = "eth0";

@@ -7,11 +7,8 @@ use super::{
     rules::some_groups,
     world::{Event, World},
 };
-use lvs_agent::{
-    guard::leases::LeaseEvent,
-    model::{Fitness, NodeId},
-    vip::LeaseTiming,
-};
+use lvs_vip::{guard::leases::LeaseEvent, lease::LeaseTiming};
+use lvs_model::{Fitness, NodeId};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,

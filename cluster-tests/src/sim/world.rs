@@ -9,11 +9,8 @@ use super::{
     node::{DriftingClock, Node, listens_at},
     rules::Rules,
 };
-use lvs_agent::{
-    guard::{leases::LeaseEvent, protocol::GroupOrder},
-    model::NodeId,
-    vip::{LeaseMembership, LeaseMessage},
-};
+use lvs_vip::{guard::{leases::LeaseEvent, protocol::GroupOrder}, lease::LeaseMessage};
+use lvs_model::{NodeId, LeaseMembership};
 use std::{
     cmp::Reverse,
     collections::{BTreeSet, BinaryHeap},

@@ -1,226 +1,181 @@
-//! Finds files of one room that import each other in a circle (pure).
+//! Finds files of one crate that import each other in a circle.
 //!
-//! An import is any path that begins with `crate`, `super`, `self` or a module that the file declares. A name that a module passes on (`pub use`) counts as an
-//! import of the file that has it, and passing it on is none. What stands in tests is not looked at.
+//! An import is a path that starts with `crate`, `super`, `self` or a child module. Re-exporting a
+//! name is not an import; using it counts as an import of the file that defines it. Test code is
+//! ignored.
 
+use crate::source::Source;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A module's path from the crate's root.
-type Path = Vec<String>;
+/// The crate's folder, followed by the module's path in that crate.
+type ModulePath = Vec<String>;
 
-/// What one file says of others.
+type Graph<'a> = BTreeMap<&'a ModulePath, BTreeSet<&'a ModulePath>>;
+
 #[derive(Default)]
-struct File {
-    place: String,
-    /// The modules that it declares.
-    children: BTreeSet<String>,
-    /// Names that it passes on, and where they come from.
-    passed_on: BTreeMap<String, Path>,
-    /// Whole modules of which it passes everything on.
-    all_of: Vec<Path>,
-    /// Every other path in it.
-    imports: Vec<Path>,
+struct Module {
+    file: String,
+    reexports: BTreeMap<String, ModulePath>,
+    imports: Vec<ModulePath>,
 }
 
-/// Every circle of files that lie in one room: each file, and which of the others it imports. `files`: path from the root, and text.
-pub fn circles(files: &[(String, String)]) -> Vec<Vec<String>> {
-    let mut modules: BTreeMap<Path, File> = BTreeMap::new();
-    for (place, text) in files {
-        if let Some(path) = module(place) {
-            modules.insert(path.clone(), read(place, &path, text));
-        }
-    }
-    let edges: BTreeMap<&Path, BTreeSet<&Path>> = modules
+/// Returns one list per circle, with a line `FILE -> FILES THAT IT IMPORTS` for each of its files.
+pub fn find(sources: &[Source]) -> BTreeSet<Vec<String>> {
+    let modules: BTreeMap<ModulePath, Module> = sources
         .iter()
-        .map(|(path, file)| {
-            let targets = file.imports.iter().filter_map(|import| target(&modules, import, 0));
-            (path, targets.filter(|target| *target != path && target.first() == path.first()).collect())
+        .filter_map(|source| module_path(source).map(|path| (path.clone(), parse(source, &path))))
+        .collect();
+    let graph: Graph<'_> = modules
+        .iter()
+        .map(|(path, module)| {
+            let targets = module.imports.iter().filter_map(|import| resolve(&modules, import, 0));
+            (path, targets.filter(|target| *target != path).collect())
         })
         .collect();
-    let reach: BTreeMap<&Path, BTreeSet<&Path>> = edges.keys().map(|path| (*path, reachable(&edges, path))).collect();
-    let mut found: BTreeSet<Vec<String>> = BTreeSet::new();
-    for (path, reached) in &reach {
-        if reached.contains(path) {
-            let circle: BTreeSet<&Path> = reached.iter().copied().filter(|other| reach[*other].contains(*path)).collect();
-            let places = |targets: &BTreeSet<&Path>| {
-                let inside = targets.intersection(&circle).map(|target| modules[*target].place.clone());
-                inside.collect::<Vec<_>>().join(", ")
-            };
-            found.insert(circle.iter().map(|path| format!("{} -> {}", modules[*path].place, places(&edges[*path]))).collect());
-        }
-    }
-    found.into_iter().collect()
+    let closure: Graph<'_> = graph.keys().map(|path| (*path, reachable(&graph, path))).collect();
+    let describe = |path: &ModulePath| {
+        let circle: BTreeSet<_> = closure[path].iter().copied().filter(|other| closure[other].contains(path)).collect();
+        let line = |member: &&ModulePath| {
+            let targets = graph[member].intersection(&circle).map(|target| &*modules[*target].file);
+            format!("{} -> {}", modules[*member].file, targets.collect::<Vec<_>>().join(", "))
+        };
+        circle.iter().map(line).collect()
+    };
+    modules.keys().filter(|path| closure[path].contains(path)).map(describe).collect()
 }
 
-fn reachable<'a>(edges: &BTreeMap<&'a Path, BTreeSet<&'a Path>>, from: &Path) -> BTreeSet<&'a Path> {
+fn reachable<'a>(graph: &Graph<'a>, from: &ModulePath) -> BTreeSet<&'a ModulePath> {
     let mut reached = BTreeSet::new();
-    let mut next: Vec<&Path> = edges[from].iter().copied().collect();
-    while let Some(path) = next.pop() {
+    let mut pending: Vec<&ModulePath> = graph[from].iter().copied().collect();
+    while let Some(path) = pending.pop() {
         if reached.insert(path) {
-            next.extend(edges[path].iter().copied());
+            pending.extend(&graph[path]);
         }
     }
     reached
 }
 
-/// The module that a file is; none for what is no module of the agent, or a test.
-fn module(place: &str) -> Option<Path> {
-    let inside = place.strip_prefix("src/")?.strip_suffix(".rs")?;
-    let mut path: Path = inside.split('/').map(str::to_owned).collect();
-    if path.iter().any(|part| part.ends_with("tests")) || ["lib", "main"].contains(&inside) {
-        return None;
-    }
-    if path.last().is_some_and(|last| last == "mod") {
-        path.pop();
-    }
-    Some(path)
+/// Returns `None` for tests and for files outside the library crates.
+fn module_path(source: &Source) -> Option<ModulePath> {
+    let path = source.path.strip_suffix(".rs").filter(|_| !source.is_test_file())?;
+    let (folder, file) = match path.strip_prefix("cluster-tests/src/") {
+        Some(file) => ("cluster-tests", file),
+        None => path.strip_prefix("src/")?.split_once('/')?,
+    };
+    let segments = file.split('/').filter(|segment| !["lib", "mod"].contains(segment));
+    Some([folder].into_iter().chain(segments).map(str::to_owned).collect())
 }
 
-/// The module whose file a path leads to.
-fn target<'a>(modules: &'a BTreeMap<Path, File>, import: &Path, depth: usize) -> Option<&'a Path> {
+/// Finds the module that defines `import`, following re-exports.
+fn resolve<'a>(modules: &'a BTreeMap<ModulePath, Module>, import: &ModulePath, depth: usize) -> Option<&'a ModulePath> {
     let length = (1..=import.len()).rev().find(|length| modules.contains_key(&import[..*length]))?;
-    let (path, file) = modules.get_key_value(&import[..length])?;
-    let passed_on = import.get(length).and_then(|name| file.passed_on.get(name)).filter(|_| depth < 8);
-    match passed_on {
-        Some(source) => target(modules, source, depth + 1).or(Some(path)),
+    let (path, module) = modules.get_key_value(&import[..length])?;
+    match import.get(length).and_then(|name| module.reexports.get(name)).filter(|_| depth < 8) {
+        Some(origin) => resolve(modules, origin, depth + 1).or(Some(path)),
         None => Some(path),
     }
 }
 
-fn read(place: &str, path: &Path, text: &str) -> File {
-    let code = without_tests(text);
-    let mut file = File { place: place.to_owned(), ..File::default() };
-    file.children = code
-        .split(';')
-        .filter_map(|statement| statement.trim_end().rsplit_once("mod ").map(|(_, name)| name.trim().to_owned()))
-        .filter(|name| !name.is_empty() && name.chars().all(|letter| letter.is_alphanumeric() || letter == '_'))
-        .collect();
+fn parse(source: &Source, path: &ModulePath) -> Module {
+    let code = source.production_code();
+    let declarations = code.lines().filter_map(|line| line.strip_suffix(';')?.split_once("mod "));
+    let children: BTreeSet<&str> = declarations.map(|(_, name)| name).collect();
+    let mut module = Module { file: source.path.clone(), ..Module::default() };
     let mut rest = code.as_str();
     let mut body = String::new();
-    while let Some(at) = find_use(rest) {
-        let (before, from) = rest.split_at(at);
-        let end = from.find(';').unwrap_or(from.len());
+    while let Some(start) = find_use(rest) {
+        let (before, statement) = rest.split_at(start);
+        let end = statement.find(';').unwrap_or(statement.len());
         body.push_str(before);
-        let is_public = before.lines().next_back().is_some_and(|line| line.trim_start().starts_with("pub"));
-        for (tree, name) in branches(&from["use ".len()..end]) {
-            let Some(absolute) = absolute(path, &file.children, &tree) else { continue };
-            match (is_public, name) {
-                (true, Some(name)) => drop(file.passed_on.insert(name, absolute)),
-                (true, None) => file.all_of.push(absolute),
-                (false, _) => file.imports.push(absolute),
+        let is_public = before.rsplit('\n').next().is_some_and(|line| line.trim_start().starts_with("pub"));
+        for (segments, name) in flatten(&statement["use ".len()..end]) {
+            let Some(target) = absolute(path, &children, &segments) else { continue };
+            if is_public {
+                module.reexports.extend(name.map(|name| (name, target)));
+            } else {
+                module.imports.push(target);
             }
         }
-        rest = &from[end..];
+        rest = &statement[end..];
     }
     body.push_str(rest);
-    file.imports.extend(inline(&body).iter().filter_map(|tree| absolute(path, &file.children, tree)));
-    file
+    module.imports.extend(inline_paths(&body).iter().filter_map(|segments| absolute(path, &children, segments)));
+    module
 }
 
-/// Where the next `use` statement begins.
+/// Returns the offset of the next `use` statement.
 fn find_use(text: &str) -> Option<usize> {
-    text.match_indices("use ").map(|(at, _)| at).find(|at| {
-        let line = text[..*at].rsplit('\n').next().unwrap_or("").trim();
-        line.is_empty()
-            || (line.starts_with("pub") && !line.contains(';') && !line.contains(' '))
-            || (line.starts_with("pub(in") && line.ends_with(')'))
+    text.match_indices("use ").map(|(start, _)| start).find(|start| {
+        let prefix = text[..*start].rsplit('\n').next().unwrap_or("").trim();
+        prefix.is_empty() || prefix == "pub" || (prefix.starts_with("pub(") && prefix.ends_with(')'))
     })
 }
 
-/// Comments and everything from the first test on cut off.
-fn without_tests(text: &str) -> String {
-    let mut lines = Vec::new();
-    for line in text.lines() {
-        if line.trim() == "#[cfg(test)]" && !lines.is_empty() {
-            // A declaration or one item; what is for tests alone stands at the end.
-            lines.push("#[cfg(test)]");
-            continue;
-        }
-        lines.push(line.split_once("//").map_or(line, |(code, _)| code));
-    }
-    let end = lines.windows(2).position(|pair| pair[0] == "#[cfg(test)]" && pair[1].starts_with("mod tests"));
-    lines.truncate(end.unwrap_or(lines.len()));
-    lines.join("\n")
-}
-
-/// The paths of a `use` statement, and the name that each one gives; none for `*`.
-fn branches(tree: &str) -> Vec<(Vec<String>, Option<String>)> {
-    let tree = tree.trim();
-    let Some((head, group)) = tree.split_once('{') else {
-        let (path, renamed) = tree.split_once(" as ").map_or((tree, None), |(path, name)| (path, Some(name.trim())));
-        let mut parts: Vec<String> = path.split("::").map(|part| part.trim().to_owned()).collect();
-        let last = parts.last().cloned().unwrap_or_default();
-        let name = renamed.map(str::to_owned).or_else(|| Some(last.clone())).filter(|_| last != "*");
-        if last == "*" || last == "self" {
-            parts.pop();
-        }
-        return vec![(parts, name)];
+/// Expands a `use` tree into its paths, each with the name that it binds (`None` for `*`).
+fn flatten(tree: &str) -> Vec<(Vec<String>, Option<String>)> {
+    let split = |path: &str| -> Vec<String> {
+        path.split("::").map(str::trim).filter(|segment| !segment.is_empty()).map(str::to_owned).collect()
     };
-    let head: Vec<String> = head.split("::").map(|part| part.trim().to_owned()).filter(|part| !part.is_empty()).collect();
+    let Some((prefix, group)) = tree.split_once('{') else {
+        let (path, alias) = tree.split_once(" as ").map_or((tree, None), |(path, alias)| (path, Some(alias.trim())));
+        let mut segments = split(path);
+        let last = segments.last().cloned().unwrap_or_default();
+        segments.pop_if(|last| last == "*" || last == "self");
+        return vec![(segments, Some(alias.map_or(last, str::to_owned)).filter(|name| name != "*"))];
+    };
     let group = group.trim_end().strip_suffix('}').unwrap_or(group);
-    let mut found = Vec::new();
-    let (mut depth, mut begin) = (0, 0);
-    for (at, letter) in group.char_indices().chain([(group.len(), ',')]) {
-        match letter {
-            '{' => depth += 1,
-            '}' => depth -= 1,
-            ',' if depth == 0 => {
-                let branch = group[begin..at].trim();
-                begin = at + 1;
-                for (path, name) in branches(branch).into_iter().filter(|_| !branch.is_empty()) {
-                    found.push((head.iter().cloned().chain(path).collect(), name));
-                }
-            }
-            _ => {}
-        }
-    }
-    found
+    let mut depth = 0;
+    let branches = group.split(|character| {
+        depth += i32::from(character == '{') - i32::from(character == '}');
+        character == ',' && depth == 0
+    });
+    let paths = branches.filter(|branch| !branch.trim().is_empty()).flat_map(flatten);
+    paths.map(|(segments, name)| ([split(prefix), segments].concat(), name)).collect()
 }
 
-/// Paths in code that begin with `crate::`, `super::` or `self::`.
-fn inline(code: &str) -> Vec<Vec<String>> {
-    let begins =
-        |at: usize| code[..at].chars().next_back().is_none_or(|before| !before.is_alphanumeric() && !"_:$".contains(before));
-    let starts = ["crate::", "super::", "self::"];
-    let found = starts.iter().flat_map(|start| code.match_indices(start)).filter(|(at, _)| begins(*at));
-    found
-        .map(|(at, _)| {
-            let path = code[at..].split(|letter: char| !letter.is_alphanumeric() && letter != '_' && letter != ':').next();
-            path.unwrap_or("").split("::").filter(|part| !part.is_empty()).map(str::to_owned).collect()
-        })
+/// Lists the paths in expressions and types that start with `crate::`, `super::` or `self::`.
+fn inline_paths(code: &str) -> Vec<Vec<String>> {
+    let paths = code.split(|character: char| !character.is_alphanumeric() && !"_:$".contains(character));
+    paths
+        .filter(|path| ["crate::", "super::", "self::"].iter().any(|start| path.starts_with(start)))
+        .map(|path| path.split("::").filter(|segment| !segment.is_empty()).map(str::to_owned).collect())
         .collect()
 }
 
-/// A path from the crate's root; none for other crates.
-fn absolute(module: &Path, children: &BTreeSet<String>, path: &[String]) -> Option<Path> {
-    let first = path.first()?;
-    if first == "crate" {
-        return Some(path[1..].to_vec());
+/// Resolves `path` as written in `module`. Returns `None` for other crates.
+fn absolute(module: &ModulePath, children: &BTreeSet<&str>, path: &[String]) -> Option<ModulePath> {
+    match path.first()?.as_str() {
+        "crate" => Some([&module[..1], &path[1..]].concat()),
+        "self" => Some([module, &path[1..]].concat()),
+        "super" => {
+            let levels = path.iter().take_while(|segment| *segment == "super").count();
+            Some([&module[..module.len().checked_sub(levels)?], &path[levels..]].concat())
+        }
+        first => children.contains(first).then(|| [module, path].concat()),
     }
-    if first != "super" && first != "self" {
-        return children.contains(first).then(|| module.iter().chain(path).cloned().collect());
-    }
-    let ups = path.iter().take_while(|part| *part == "super").count();
-    let rest = path.iter().skip(ups).filter(|part| *part != "self");
-    Some(module[..module.len().checked_sub(ups)?].iter().chain(rest).cloned().collect())
 }
 
 #[test]
-fn a_circle_is_found_through_groups_names_passed_on_and_paths_in_code() {
-    let file = |place: &str, text: &str| (place.to_owned(), text.to_owned());
-    let straight = [
-        file("src/a/mod.rs", "//! a\nmod b;\nmod c;\npub use c::Name;\n"),
-        file("src/a/b.rs", "use super::{\n    Name,\n    x::Y,\n};\nfn f() {}\n"),
-        file("src/a/c.rs", "use crate::model::Node;\n// see super::b\n#[cfg(test)]\nmod tests { use super::super::b::B; }\n"),
+fn circles_are_found_through_groups_reexports_and_inline_paths() {
+    let circles = |c: &str| {
+        let sources = [
+            Source::new("src/a/lib.rs", "//! a\nmod b;\nmod c;\npub use c::Name;\n"),
+            Source::new("src/a/b.rs", "use super::{\n    Name,\n    x::{Y, Z},\n};\nfn f() {}\n"),
+            Source::new("src/a/c.rs", c),
+        ];
+        find(&sources).into_iter().collect::<Vec<_>>()
+    };
+    assert!(circles("use other::b;\n// see super::b\n#[cfg(test)]\nmod tests {\n    use crate::b::B;\n}\n").is_empty());
+    for c in ["fn f() { super::b::g() }", "#[cfg(test)]\nmod tests;\nuse crate::b::B;"] {
+        assert_eq!(circles(c), [["src/a/b.rs -> src/a/c.rs", "src/a/c.rs -> src/a/b.rs"]], "{c}");
+    }
+}
+
+#[test]
+fn parent_and_child_form_a_circle_in_cluster_tests_too() {
+    let sources = [
+        Source::new("cluster-tests/src/t.rs", "mod u;\nuse u::V;\nstruct T;\n"),
+        Source::new("cluster-tests/src/t/u.rs", "use super::T;\n"),
     ];
-    assert_eq!(circles(&straight), Vec::<Vec<String>>::new());
-    let mut round = straight.clone();
-    round[2].1 = "fn f() { super::b::g() }\n".to_owned();
-    assert_eq!(circles(&round), [["src/a/b.rs -> src/a/c.rs", "src/a/c.rs -> src/a/b.rs"]]);
-    let with_parent = [
-        file("src/a/t.rs", "mod u;\nuse u::V;\nstruct T;\n"),
-        file("src/a/t/u.rs", "use super::T;\n"),
-        file("src/b/x.rs", "use crate::a::t::T;\n"),
-    ];
-    assert_eq!(circles(&with_parent), [["src/a/t.rs -> src/a/t/u.rs", "src/a/t/u.rs -> src/a/t.rs"]]);
+    assert_eq!(find(&sources).len(), 1);
 }

@@ -1,126 +1,147 @@
-//! What the tidy test checks in documents (pure): that what they point to is there.
+//! Checks that links, paths and names in documents, and documents named in code, exist.
 
-/// What documents may point to.
+use crate::source::Source;
+
 pub struct Tree<'a> {
-    /// Every Markdown file: place and text.
-    pub documents: &'a [(String, String)],
-    /// Whether there is a file or folder at a place.
+    /// Every Markdown file.
+    pub documents: &'a [Source],
+    /// Rust code, scripts and configuration files.
+    pub code: &'a [Source],
+    /// Returns true if a path, relative to the root, is a file or folder.
     pub exists: &'a dyn Fn(&str) -> bool,
-    /// All Rust code and scripts.
-    pub code: &'a str,
 }
 
-/// Links and paths that lead nowhere, and, in decisions and the description of the lease, tests, fields and scenarios that are not there.
-pub fn judge(tree: &Tree<'_>) -> Vec<String> {
-    let mut found = Vec::new();
-    for (place, text) in tree.documents {
-        let text = without_blocks(text);
-        let wrong = links(&text).into_iter().filter(|link| !leads_somewhere(tree, place, link));
-        found.extend(wrong.map(|link| format!("{place}: the link to {link} leads nowhere")));
-        // From the root of the tree, from the document, or from the lab's.
-        let bases = ["", place, "cluster-tests/README.md"];
-        let is_there = |path: &str| bases.iter().any(|base| (tree.exists)(&resolved(base, path)));
-        let wrong = spans(&text).into_iter().filter(|span| is_path(span) && !is_there(span));
-        found.extend(wrong.map(|path| format!("{place}: there is no {path}")));
-        if place.starts_with("docs/decisions/") || place == "docs/lease.md" {
-            let unknown = spans(&text).into_iter().filter(|span| is_name(span) && !tree.code.contains(span));
-            found.extend(unknown.map(|name| format!("{place}: there is no {name} in the code")));
-            let missing =
-                scenarios(&text).into_iter().filter(|name| !(tree.exists)(&format!("cluster-tests/scenarios/{name}.sh")));
-            found.extend(missing.map(|name| format!("{place}: there is no scenario {name}")));
+pub fn check(tree: &Tree<'_>) -> Vec<String> {
+    let mut violations = Vec::new();
+    for Source { path, text } in tree.documents {
+        let text = without_code_blocks(text);
+        let mut report = |problem: String| violations.push(format!("{path}: {problem}"));
+        for link in links(&text).filter(|link| !link_resolves(tree, path, link)) {
+            report(format!("broken link to {link}"));
+        }
+        // A path may be relative to the root, to the document or to the lab.
+        let bases = ["", path, "cluster-tests/README.md"];
+        for span in code_spans(&text).filter(|span| is_path(span)) {
+            if !bases.iter().any(|base| (tree.exists)(&join(base, span))) {
+                report(format!("{span} does not exist"));
+            }
+        }
+        if path.starts_with("docs/internals/") {
+            for name in code_spans(&text).filter(|span| is_identifier(span)) {
+                if !tree.code.iter().any(|source| source.text.contains(name)) {
+                    report(format!("{name} does not occur in the code"));
+                }
+            }
+        }
+        for name in scenarios(&text) {
+            if !(tree.exists)(&format!("cluster-tests/scenarios/{name}.sh")) {
+                report(format!("scenario {name} does not exist"));
+            }
         }
     }
-    found
+    // Recorded releases name the pages of their time, and this check's own tests name broken ones.
+    let is_exempt = |path: &str| path.starts_with("cluster-tests/releases/") || path.contains("/tidy/");
+    for Source { path, text } in tree.code.iter().filter(|source| !is_exempt(&source.path)) {
+        let broken = pages_named(text).filter(|page| !link_resolves(tree, "", page));
+        violations.extend(broken.map(|page| format!("{path}: broken link to {page}")));
+    }
+    violations
 }
 
-/// The text without blocks of code.
-fn without_blocks(text: &str) -> String {
+fn without_code_blocks(text: &str) -> String {
     let mut inside = false;
     let outside = text.lines().filter(|line| {
-        let fence = line.trim_start().starts_with("```");
-        inside ^= fence;
-        !inside && !fence
+        let is_fence = line.trim_start().starts_with("```");
+        inside ^= is_fence;
+        !inside && !is_fence
     });
     outside.collect::<Vec<_>>().join("\n")
 }
 
-fn links(text: &str) -> Vec<&str> {
+fn links(text: &str) -> impl Iterator<Item = &str> {
     let targets = text.split("](").skip(1).filter_map(|rest| rest.split_once(')'));
-    targets.map(|(target, _)| target).filter(|target| !target.contains("://")).collect()
+    targets.map(|(target, _)| target).filter(|target| !target.contains("://"))
 }
 
-fn leads_somewhere(tree: &Tree<'_>, from: &str, link: &str) -> bool {
+/// Lists the pages of the manual that comments and messages refer to.
+fn pages_named(code: &str) -> impl Iterator<Item = &str> {
+    let words = code.split(|character: char| !character.is_alphanumeric() && !"/.#_-".contains(character));
+    words.filter(|word| word.starts_with("docs/") && word.contains(".md")).map(|word| word.trim_end_matches('.'))
+}
+
+fn link_resolves(tree: &Tree<'_>, from: &str, link: &str) -> bool {
     let (path, anchor) = link.split_once('#').map_or((link, None), |(path, anchor)| (path, Some(anchor)));
-    let place = if path.is_empty() { from.to_owned() } else { resolved(from, path) };
-    let Some(anchor) = anchor else { return (tree.exists)(&place) };
-    tree.documents.iter().any(|(known, text)| *known == place && headings(text).any(|heading| heading == anchor))
+    let target = if path.is_empty() { from.to_owned() } else { join(from, path) };
+    let Some(anchor) = anchor else { return (tree.exists)(&target) };
+    let document = tree.documents.iter().find(|document| document.path == target);
+    document.is_some_and(|document| anchors(&document.text).any(|heading| heading == anchor))
 }
 
-/// `path`, as the document at `from` says it, as a place in the tree.
-fn resolved(from: &str, path: &str) -> String {
-    let mut parts: Vec<&str> = from.split('/').collect();
-    parts.pop();
-    for part in path.split('/').filter(|part| !part.is_empty()) {
-        if part == ".." {
-            parts.pop();
+/// Resolves `path` relative to the folder of the file `from`.
+fn join(from: &str, path: &str) -> String {
+    let mut segments: Vec<&str> = from.split('/').collect();
+    segments.pop();
+    for segment in path.split('/').filter(|segment| !segment.is_empty()) {
+        if segment == ".." {
+            segments.pop();
         } else {
-            parts.push(part);
+            segments.push(segment);
         }
     }
-    parts.join("/")
+    segments.join("/")
 }
 
-/// The anchors that a document's headings make.
-fn headings(text: &str) -> impl Iterator<Item = String> + '_ {
-    let titles = text.lines().filter(|line| line.starts_with('#')).map(|line| line.trim_start_matches('#').trim().to_lowercase());
-    titles.map(|title| title.chars().filter(|c| c.is_alphanumeric() || "_- ".contains(*c)).collect::<String>().replace(' ', "-"))
+/// Lists the anchors of a document's headings, as GitHub derives them.
+fn anchors(text: &str) -> impl Iterator<Item = String> {
+    text.lines().filter(|line| line.starts_with('#')).map(|line| {
+        let title = line.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+        title.chars().filter(|character| character.is_alphanumeric() || "_-".contains(*character)).collect()
+    })
 }
 
-fn spans(text: &str) -> Vec<&str> {
-    text.split('`').skip(1).step_by(2).collect()
+fn code_spans(text: &str) -> impl Iterator<Item = &str> {
+    text.split('`').skip(1).step_by(2)
 }
 
-/// A file or folder of the tree, without a placeholder.
+/// Returns true for a path in the repository that has no placeholder.
 fn is_path(span: &str) -> bool {
     let folders = ["src/", "docs/", "examples/", "scripts/", "cluster-tests/"];
-    folders.iter().any(|folder| span.starts_with(folder)) && !span.contains([' ', '*', '…']) && !span.contains(char::is_uppercase)
+    let has_placeholder = span.contains([' ', '*', '…']) || span.contains(char::is_uppercase);
+    folders.iter().any(|folder| span.starts_with(folder)) && !has_placeholder
 }
 
-/// A test, a field, a setting: three words or more with `_` between.
-fn is_name(span: &str) -> bool {
-    span.matches('_').count() >= 2 && span.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_')
+/// Returns true for a snake-case name of three or more words, such as a test or a setting.
+fn is_identifier(span: &str) -> bool {
+    span.matches('_').count() >= 2 && span.chars().all(|character| matches!(character, 'a'..='z' | '0'..='9' | '_'))
 }
 
-fn scenarios(text: &str) -> Vec<&str> {
-    ["scenario `", "scenario\n`"]
-        .iter()
-        .flat_map(|word| text.split(word).skip(1))
-        .filter_map(|rest| rest.split('`').next())
-        .collect()
+fn scenarios(text: &str) -> impl Iterator<Item = &str> {
+    let mentions = ["scenario `", "scenario\n`"].into_iter().flat_map(|prefix| text.split(prefix).skip(1));
+    mentions.filter_map(|rest| rest.split('`').next())
 }
 
 #[test]
-fn what_is_not_there_is_found() {
-    let judged = |text: &str| {
-        let documents =
-            [("docs/decisions/01-a.md".to_owned(), text.to_owned()), ("README.md".to_owned(), "# Try it: two\n".to_owned())];
-        let exists = |place: &str| ["README.md", "cluster-tests/scenarios/leave.sh"].contains(&place);
-        judge(&Tree { documents: &documents, exists: &exists, code: "fn it_is_so() {}" })
+fn broken_references_are_reported() {
+    let violations = |text: &str, code: &str| {
+        let documents = [Source::new("docs/internals/a.md", text), Source::new("README.md", "# Try it: two\n")];
+        let files = ["README.md", "docs/internals/a.md", "cluster-tests/scenarios/leave.sh"];
+        let code = [Source::new("src/a/lib.rs", code)];
+        check(&Tree { documents: &documents, code: &code, exists: &|path| files.contains(&path) }).len()
     };
-    assert_eq!(
-        judged("see [a](../../README.md), [b](../../README.md#try-it-two), [c](https://example.org/x)"),
-        Vec::<String>::new()
-    );
-    assert_eq!(judged("[a](../README.md)").len(), 1);
-    assert_eq!(judged("[a](../../README.md#try-it)").len(), 1);
-    assert_eq!(judged("# Here\n[a](#here) [b](#there)").len(), 1);
-    assert_eq!(judged("the test `it_is_so`; the scenario\n`leave`"), Vec::<String>::new());
-    assert_eq!(judged("the tests `it_is_so` and `it_was_so`").len(), 1);
-    assert_eq!(judged("the scenario `arrive`").len(), 1);
-    assert_eq!(
-        judged("`cluster-tests/scenarios/leave.sh`, `src/NAME.rs`, `scripts/fuzz x`, `elsewhere/x`"),
-        Vec::<String>::new()
-    );
-    assert_eq!(judged("in `src/gone.rs`").len(), 1);
-    assert_eq!(judged("```\n[a](nowhere)\n```"), Vec::<String>::new());
+    for (text, expected) in [
+        ("[a](../../README.md), [b](../../README.md#try-it-two), [c](https://example.org/x)", 0),
+        ("[a](../README.md)", 1),
+        ("[a](../../README.md#try-it)", 1),
+        ("# Here\n[a](#here) [b](#there)", 1),
+        ("the test `it_is_so`; the scenario\n`leave`", 0),
+        ("the tests `it_is_so` and `it_was_so`", 1),
+        ("the scenario `arrive`", 1),
+        ("`cluster-tests/scenarios/leave.sh`, `src/NAME.rs`, `scripts/fuzz x`, `elsewhere/x`", 0),
+        ("in `src/gone.rs`", 1),
+        ("```\n[a](nowhere)\n```", 0),
+    ] {
+        assert_eq!(violations(text, "fn it_is_so() {}"), expected, "{text}");
+    }
+    assert_eq!(violations("# Here", "// See docs/internals/a.md#here and docs/internals/a.md."), 0);
+    assert_eq!(violations("# Here", "// See docs/internals/a.md#there or docs/gone.md."), 2);
 }

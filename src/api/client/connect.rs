@@ -1,14 +1,8 @@
 //! Connects to an agent and performs one HTTP exchange.
 
 use super::error::ClientError;
-use crate::{
-    api::MAX_ANSWER_BYTES,
-    link::{
-        certificate::Subject,
-        io::handshake::{self, TlsStream},
-        tls::Credentials,
-    },
-};
+use crate::MAX_ANSWER_BYTES;
+use lvs_transport::{certificate::Subject, io::handshake::{self, TlsStream}, tls::Credentials};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{Method, Request, StatusCode, body::Bytes};
 use hyper_util::rt::TokioIo;

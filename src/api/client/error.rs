@@ -1,6 +1,6 @@
 //! Errors of the admin API client.
 
-use crate::api::message::ErrorBody;
+use crate::message::ErrorBody;
 use std::{io, path::PathBuf, time::Duration};
 
 /// A request failed or was refused.

@@ -1,11 +1,9 @@
 //! Fake upgrade, backup and recovery: a fully upgraded cluster with quorum.
 
 use super::Fake;
-use crate::{
-    api::{AdminError, BackupAnswer, FinishAnswer, LifecycleAdmin, RecoverAnswer, UpgradeStatus},
-    members::Backup,
-    model::Level,
-};
+use crate::{AdminError, BackupAnswer, FinishAnswer, LifecycleAdmin, RecoverAnswer, UpgradeStatus};
+use lvs_cluster::members::Backup;
+use lvs_model::Level;
 use async_trait::async_trait;
 
 #[async_trait]

@@ -1,13 +1,8 @@
 //! Fake switchover and node maintenance, which only update the status.
 
 use super::Fake;
-use crate::{
-    api::{
-        AdminError, MovedConnections, MovedGroup, NextHolder, NodeMaintenanceAnswer, NodeMaintenanceRequest, SwitchoverAnswer,
-        SwitchoverRequest, VipsAdmin,
-    },
-    model::VipName,
-};
+use crate::{AdminError, MovedConnections, MovedGroup, NextHolder, NodeMaintenanceAnswer, NodeMaintenanceRequest, SwitchoverAnswer, SwitchoverRequest, VipsAdmin};
+use lvs_model::VipName;
 use async_trait::async_trait;
 
 #[async_trait]

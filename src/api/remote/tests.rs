@@ -1,16 +1,11 @@
 //! Tests of the admin API over TLS on the loopback interface.
 
 use super::*;
-use crate::api::SecurityAdmin;
-use crate::{
-    api::{
-        ApplyRequest, Client, ClientError, IdentityRequest, JoinOrder, LeaveRequest, MAX_REQUEST_BYTES, RemoteAgent,
-        TokenRequest, Version, fake::Fake,
-    },
-    clock::{BootClock, Clock},
-    link::tls::{Presented, Trust},
-    model::{Access, Role, Roles},
-};
+use crate::SecurityAdmin;
+use crate::{ApplyRequest, Client, ClientError, IdentityRequest, JoinOrder, LeaveRequest, MAX_REQUEST_BYTES, RemoteAgent, TokenRequest, Version, fake::Fake};
+use lvs_base::clock::{BootClock, Clock};
+use lvs_transport::tls::{Presented, Trust};
+use lvs_model::{Access, Role, Roles};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 const WEB: &str = "[[vip]]\nname = \"web\"\naddresses = [\"10.0.0.100\"]\ninterface = \"eth0\"\n";
@@ -45,7 +40,7 @@ async fn identity(fake: &Fake, name: &str, access: Access) -> Presented {
     // Concurrent tests use the same identity name.
     let file = std::env::temp_dir().join(format!("lvs-agent-{}-{name}-{:x}.pem", std::process::id(), rand::random::<u64>()));
     std::fs::write(&file, bundle).unwrap();
-    let (mut chain, key) = crate::link::io::files::external(&file, &file).unwrap();
+    let (mut chain, key) = lvs_transport::io::files::external(&file, &file).unwrap();
     std::fs::remove_file(&file).unwrap();
     chain.truncate(1);
     Presented { chain, key }

@@ -1,13 +1,8 @@
 //! Handlers for upgrade, backup and recovery.
 
 use super::{Api, JsonBody, aside, look, read};
-use crate::{
-    api::{
-        AdminError, BackupAnswer, CHANGE_DEADLINE, FinishAnswer, RecoverAnswer, RecoverRequest, UpgradeStatus,
-        failure::FailureResponse,
-    },
-    members::Backup,
-};
+use crate::{AdminError, BackupAnswer, CHANGE_DEADLINE, FinishAnswer, RecoverAnswer, RecoverRequest, UpgradeStatus, failure::FailureResponse};
+use lvs_cluster::members::Backup;
 use axum::{Json, extract::State};
 
 pub(super) async fn upgrade_status(State(api): State<Api>) -> Result<Json<UpgradeStatus>, FailureResponse> {

@@ -1,15 +1,7 @@
 //! Handlers for `verify` and the IPVS routes.
 
 use super::{Api, JsonBody, UrlQuery, look};
-use crate::{
-    api::{
-        CHANGE_DEADLINE,
-        failure::FailureResponse,
-        ipvs::{NodeIpvs, NodeTable, NodeZeroed, WhichIpvs, ZeroRequest},
-        message::WhichNode,
-    },
-    verify::Verification,
-};
+use crate::{CHANGE_DEADLINE, failure::FailureResponse, ipvs::{NodeIpvs, NodeTable, NodeZeroed, WhichIpvs, ZeroRequest}, message::WhichNode, verification::Verification};
 use axum::{
     Json,
     extract::{Query, State},

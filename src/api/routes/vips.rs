@@ -1,10 +1,7 @@
 //! Handlers for switchover and node maintenance.
 
 use super::{Api, JsonBody, UrlQuery, look};
-use crate::api::{
-    NextHolder, NodeMaintenanceAnswer, NodeMaintenanceRequest, SwitchoverAnswer, SwitchoverRequest, WhichGroup,
-    failure::FailureResponse, switchover_deadline,
-};
+use crate::{NextHolder, NodeMaintenanceAnswer, NodeMaintenanceRequest, SwitchoverAnswer, SwitchoverRequest, WhichGroup, failure::FailureResponse, switchover_deadline};
 use axum::{
     Json,
     extract::{Query, State},
@@ -45,10 +42,8 @@ async fn deadline(api: &Api) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        api::fake::Fake,
-        rules::{RuleSet, fixture},
-    };
+    use crate::fake::Fake;
+    use lvs_model::state::{RuleSet, fixture};
     use std::sync::Arc;
 
     #[tokio::test]

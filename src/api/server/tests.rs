@@ -1,16 +1,9 @@
 //! Tests of the admin API over a unix socket.
 
 use super::*;
-use crate::api::{MembersAdmin, SecurityAdmin};
-use crate::{
-    api::{
-        AdminError, ApplyAnswer, ApplyRequest, BindError, CHANGE_DEADLINE, Client, ClientError, ErrorBody, IdentityRequest,
-        InitRequest, JOIN_DEADLINE, JoinOrder, LeaveRequest, MAX_REQUEST_BYTES, PlanRequest, TokenRequest, Version,
-        fake::{Fake, SocketDir},
-    },
-    model::{Access, IdentityName, Role, Roles},
-    rules::{RuleSet, Warning},
-};
+use crate::{MembersAdmin, SecurityAdmin};
+use crate::{AdminError, ApplyAnswer, ApplyRequest, BindError, CHANGE_DEADLINE, Client, ClientError, ErrorBody, IdentityRequest, InitRequest, JOIN_DEADLINE, JoinOrder, LeaveRequest, MAX_REQUEST_BYTES, PlanRequest, TokenRequest, Version, fake::{Fake, SocketDir}};
+use lvs_model::{Access, IdentityName, Role, Roles, state::{RuleSet, Warning}};
 use axum::http::StatusCode;
 use std::{os::unix::fs::PermissionsExt, path::Path, sync::atomic::Ordering};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};

@@ -1,11 +1,9 @@
 //! Overall cluster health, and adding conditions to a status.
 
 use super::Status;
-use crate::{
-    api::AdminError,
-    clock::{BootClock, Clock, unix_ms},
-    model::{Condition, Problem, Severity, Subject},
-};
+use crate::AdminError;
+use lvs_base::clock::{BootClock, Clock, unix_ms};
+use lvs_model::{Condition, Problem, Severity, Subject};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 

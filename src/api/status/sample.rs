@@ -1,22 +1,22 @@
 //! A fully populated status, for rendering tests.
 
 use super::*;
-use crate::model::{Protocol, Scheduler};
-use crate::model::{Scope, Severity};
+use lvs_model::{Protocol, Scheduler};
+use lvs_model::{Scope, Severity};
 use std::net::Ipv4Addr;
 
 fn name<T: std::str::FromStr<Err: std::fmt::Debug>>(text: &str) -> T {
     text.parse().expect("sample names are valid")
 }
 
-fn node(text: &str, last: u8, role: crate::model::Role, reachable: bool) -> NodeStatus {
+fn node(text: &str, last: u8, role: lvs_model::Role, reachable: bool) -> NodeStatus {
     NodeStatus {
         name: name(text),
         address: (Ipv4Addr::new(10, 0, 0, last), 7400).into(),
         roles: Roles::new([role]).expect("one role"),
         version: reachable.then(|| "0.1.0".to_owned()),
         reachable,
-        voter_why: if role == crate::model::Role::Director {
+        voter_why: if role == lvs_model::Role::Director {
             "votes: director"
         } else {
             "votes: real server, there are not enough directors"
@@ -87,8 +87,8 @@ fn up(observer: &str) -> VoteStatus {
 }
 
 /// Two directors and three real servers: r2 is down, and r3 is unreachable and lacks its VIP.
-pub(crate) fn status() -> Status {
-    use crate::model::Role::{Director, RealServer};
+pub fn status() -> Status {
+    use lvs_model::Role::{Director, RealServer};
     let refused = "connection refused";
     let r1 = ServerStatus {
         local: Some(LocalView { state: ObservationStatus::Down, reason: "timeout after 500ms".to_owned() }),
@@ -196,7 +196,7 @@ pub(crate) fn status() -> Status {
 }
 
 /// Like [`status`], with maximum-length names and reasons longer than a line.
-pub(crate) fn status_with_long_names() -> Status {
+pub fn status_with_long_names() -> Status {
     let text = serde_json::to_string(&status()).expect("a status is JSON");
     let long = ["d1", "d2", "r1", "r2", "r3", "web", "http"].into_iter().fold(text, |text, short| {
         text.replace(&format!("\"{short}\""), &format!("\"{short}-{}\"", "x".repeat(62 - short.len())))

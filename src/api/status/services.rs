@@ -1,9 +1,7 @@
 //! Services and servers in the response of `GET /v1/status`.
 
-use crate::{
-    api::maintenance::MaintenanceStatus,
-    model::{NodeName, Protocol, Scheduler, ServerName, ServiceName, VipName},
-};
+use crate::maintenance::MaintenanceStatus;
+use lvs_model::{NodeName, Protocol, Scheduler, ServerName, ServiceName, VipName};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 

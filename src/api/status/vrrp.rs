@@ -1,6 +1,6 @@
 //! The status of VIP groups that use VRRP.
 
-use crate::model::{NodeName, SyncName};
+use lvs_model::{NodeName, SyncName};
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 

@@ -198,7 +198,7 @@ mod tests {
     #[test]
     fn dropping_program_pages_lowers_rss() {
         // Needs its own process: concurrent tests would fault the pages back in.
-        let test = "base::io::memory::tests::a_start_is_forgotten";
+        let test = "io::memory::tests::a_start_is_forgotten";
         let output = Command::new(std::env::current_exe().unwrap()).args(["--exact", test, "--ignored"]).output().unwrap();
         let said = String::from_utf8_lossy(&output.stdout);
         assert!(output.status.success() && said.contains("1 passed"), "{said}");

@@ -1,5 +1,8 @@
 //! Utilities for files, process memory and privileges.
 
+pub mod runner_channel;
+#[cfg(any(test, feature = "testing"))]
+pub mod scratch;
 pub mod durable;
 pub mod inherit;
 pub mod memory;

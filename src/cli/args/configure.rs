@@ -1,10 +1,7 @@
 //! Arguments of `configure`.
 
 use super::security::roles;
-use crate::{
-    config::value::{interface, node_address},
-    model::{NodeName, Roles, TimingProfile, ZoneName},
-};
+use lvs_model::{config::value::{interface, node_address}, NodeName, Roles, TimingProfile, ZoneName};
 use clap::Args as ClapArgs;
 use std::net::SocketAddr;
 

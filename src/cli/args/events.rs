@@ -1,7 +1,7 @@
 //! Arguments and help of `events`.
 
-use crate::clock::unix_ms;
-use crate::model::{DurationText, KindSelector};
+use lvs_base::clock::unix_ms;
+use lvs_model::{DurationText, KindSelector};
 use clap::Args as ClapArgs;
 use std::time::Duration;
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};

@@ -1,7 +1,7 @@
 //! Arguments and help of `health`.
 
 use super::seconds;
-use crate::model::ServiceName;
+use lvs_model::ServiceName;
 use clap::Args as ClapArgs;
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Arguments of `ipvs`.
 
 use super::help::{IPVS_LIST_HELP, IPVS_RESTORE_HELP, IPVS_SAVE_HELP, IPVS_ZERO_HELP};
-use crate::model::NodeName;
+use lvs_model::NodeName;
 use clap::{ArgGroup, Args as ClapArgs, Subcommand};
 use std::{net::IpAddr, path::PathBuf};
 
@@ -129,10 +129,10 @@ pub struct IpvsRestoreArgs {
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
     /// The directors' interface for the VIPs [default: the one that the script uses, or eth0].
-    #[arg(long, value_name = "NAME", value_parser = crate::config::value::interface)]
+    #[arg(long, value_name = "NAME", value_parser = lvs_model::config::value::interface)]
     pub interface: Option<String>,
     /// An additional VIP, for firewall-mark services.
-    #[arg(long, value_name = "ADDRESS", value_parser = crate::config::value::ip_address)]
+    #[arg(long, value_name = "ADDRESS", value_parser = lvs_model::config::value::ip_address)]
     pub vip: Vec<IpAddr>,
     /// Write to this file instead of stdout.
     #[arg(long, short, value_name = "FILE")]

@@ -1,6 +1,6 @@
 //! Arguments of `init`, `join`, `leave` and `restart`.
 
-use crate::{config::value::node_address, model::Level};
+use lvs_model::{config::value::node_address, Level};
 use clap::Args as ClapArgs;
 use std::{fmt, net::SocketAddr, path::PathBuf, str::FromStr};
 

@@ -1,7 +1,7 @@
 //! Arguments and help of `switchover`, `maintenance` and `withdraw`.
 
 use super::servers::timeout;
-use crate::model::{NodeName, VipName};
+use lvs_model::{NodeName, VipName};
 use clap::{Args as ClapArgs, ValueEnum};
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
 //! Arguments of `realserver-script`.
 
-use crate::cli::realserver::{Os, TunnelKind, Way};
+use crate::realserver::{Os, TunnelKind, Way};
 use clap::Args as ClapArgs;
 use std::net::IpAddr;
 
@@ -11,7 +11,7 @@ pub struct RealserverScriptArgs {
     #[arg(long, value_enum, ignore_case = true)]
     pub os: Os,
     /// The VIP. Repeat the option or use commas for several.
-    #[arg(long, value_name = "ADDRESS", value_delimiter = ',', required = true, value_parser = crate::config::value::ip_address)]
+    #[arg(long, value_name = "ADDRESS", value_delimiter = ',', required = true, value_parser = lvs_model::config::value::ip_address)]
     pub vip: Vec<IpAddr>,
     /// Forwarding method, as `forward` in the cluster file.
     #[arg(long, value_enum, ignore_case = true, default_value_t)]

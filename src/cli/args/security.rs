@@ -4,11 +4,8 @@ use super::help::{
     CA_ROTATE_HELP, IDENTITY_CREATE_HELP, IDENTITY_LIST_HELP, IDENTITY_REVOKE_HELP, KEYS_ROTATE_HELP, NODE_ALLOW_HELP,
     NODE_LIST_HELP, NODE_REMOVE_HELP, NODE_ROLES_HELP, TOKEN_CREATE_HELP, TOKEN_LIST_HELP, TOKEN_REVOKE_HELP,
 };
-use crate::{
-    api::{IDENTITY_TTL_S, TOKEN_TTL_S, TOKEN_USES},
-    config::value,
-    model::{Access, DurationText, IdentityName, NodeName, Role, Roles, TokenId},
-};
+use lvs_api::{IDENTITY_TTL_S, TOKEN_TTL_S, TOKEN_USES};
+use lvs_model::{config::value, Access, DurationText, IdentityName, NodeName, Role, Roles, TokenId};
 use clap::{Args as ClapArgs, Subcommand};
 use std::{ops::RangeInclusive, path::PathBuf, time::Duration};
 

@@ -1,6 +1,6 @@
 //! Arguments and help of `explain`, `check`, `drain`, `disable`, `enable` and `weight`.
 
-use crate::model::{DurationText, ServerSelector, ServiceName};
+use lvs_model::{DurationText, ServerSelector, ServiceName};
 use clap::Args as ClapArgs;
 use std::{path::PathBuf, time::Duration};
 

@@ -1,7 +1,7 @@
 //! Tests of argument parsing and help texts.
 
 use super::*;
-use crate::model::Access;
+use lvs_model::Access;
 use clap::CommandFactory;
 
 fn command(line: &str) -> Result<CliCommand, clap::Error> {

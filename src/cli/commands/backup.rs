@@ -1,12 +1,10 @@
 //! `lvs-agent backup`: writes the cluster's state and keys to a file.
 
 use super::{print_json, upgrade::too_old};
-use crate::{
-    api::Client,
-    base::{errors::with_sources, io::durable},
-    cli::{CommandFailure, Exit, args::BackupArgs, terminal},
-    members::Backup,
-};
+use lvs_api::Client;
+use lvs_base::{errors::with_sources, io::durable};
+use crate::{CommandFailure, Exit, args::BackupArgs, terminal};
+use lvs_cluster::members::Backup;
 use std::{
     fs,
     io::{IsTerminal, Write, stdout},

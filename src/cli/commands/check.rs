@@ -1,28 +1,11 @@
 //! `lvs-agent check`: runs a cluster file's health checks once, from this machine.
 
 use super::{cluster_file, palette, print_json};
-use crate::{
-    base::{
-        errors::with_sources,
-        io::privilege::{AGENT, give_up},
-    },
-    cli::{
-        Args, CommandFailure, Exit,
-        args::{CheckArgs, LogArgs},
-        render::{self, Probed},
-        terminal,
-    },
-    config::cluster,
-    guard::{RunnerCommand, io::runner},
-    health::{
-        hysteresis::Grade,
-        io::{probe, script::ScriptRunner},
-    },
-    model::{Check, CheckKind, ServerName, ServerSelector, ServiceName},
-    rules::{RuleSet, Target},
-    tasks::Tasks,
-    verdict::check_address,
-};
+use lvs_base::{errors::with_sources, io::privilege::{AGENT, give_up}, tasks::Tasks};
+use crate::{Args, CommandFailure, Exit, args::{CheckArgs, LogArgs}, render::{self, Probed}, terminal};
+use lvs_model::{config::cluster, Check, CheckKind, ServerName, ServerSelector, ServiceName, state::{RuleSet, Target}, verdict::check_address};
+use lvs_vip::guard::{RunnerCommand, io::runner};
+use lvs_health::{hysteresis::Grade, io::{probe, script::ScriptRunner}};
 use futures_util::stream::{self, StreamExt};
 use serde::Serialize;
 use std::net::SocketAddr;

@@ -6,30 +6,12 @@ mod service;
 mod table_size;
 
 use super::{only_here, print_json};
-use crate::{
-    api::Client,
-    base::errors::with_sources,
-    cli::{
-        Args, CommandFailure, Exit,
-        args::ConfigureArgs,
-        render::{self, Configured, ServiceOutcome},
-        terminal::{self, Progress},
-    },
-    config::{
-        AgentConfig,
-        agent::{DEFAULT_DATA_DIR, DEFAULT_FILE},
-        agent_file::{AgentFile, short},
-        parse_agent,
-        value::DEFAULT_PORT,
-    },
-    kernel::{
-        Family,
-        io::{address::Addresses, own_address::listed_name},
-        own_address::{ChosenAddress, NoAddress, WantedAddress, choose},
-    },
-    members::NodeIdentity,
-    model::Role,
-};
+use lvs_api::Client;
+use lvs_base::errors::with_sources;
+use crate::{Args, CommandFailure, Exit, args::ConfigureArgs, render::{self, Configured, ServiceOutcome}, terminal::{self, Progress}};
+use lvs_model::{config::{AgentConfig, agent::{DEFAULT_DATA_DIR, DEFAULT_FILE}, agent_file::{AgentFile, short}, parse_agent, value::DEFAULT_PORT}, Role};
+use lvs_dataplane::kernel::{Family, io::{address::Addresses, own_address::listed_name}, own_address::{ChosenAddress, NoAddress, WantedAddress, choose}};
+use lvs_cluster::members::NodeIdentity;
 use file::FormerFile;
 use std::{
     net::SocketAddr,

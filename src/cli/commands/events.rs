@@ -1,13 +1,11 @@
 //! `lvs-agent events`: prints or follows the cluster's event history.
 
 use super::{palette, print_json};
-use crate::{
-    api::Client,
-    cli::{CommandFailure, Exit, args::EventsArgs, render, terminal},
-    clock::{BootClock, Clock, unix_ms},
-    events::{EventHistory, News},
-    model::Event,
-};
+use lvs_api::Client;
+use crate::{CommandFailure, Exit, args::EventsArgs, render, terminal};
+use lvs_base::clock::{BootClock, Clock, unix_ms};
+use lvs_events::{EventHistory, News};
+use lvs_model::Event;
 use std::{collections::BTreeSet, pin::pin, time::Duration};
 use tokio::time::sleep;
 

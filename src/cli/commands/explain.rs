@@ -1,16 +1,11 @@
 //! `lvs-agent explain`: explains the state of a real server or VIP group.
 
 use super::{of_member, palette, print_json, status::counted};
-use crate::{
-    api::{
-        Client, NextHolder,
-        status::{ServerStatus, ServiceStatus, Status, VipStatus},
-    },
-    cli::{CommandFailure, Exit, args::ExplainArgs, render, terminal},
-    clock::{BootClock, Clock, unix_ms},
-    events::EventHistory,
-    model::{Event, EventKind, Scope, ServerSelector, ServiceName, Severity, VipName},
-};
+use lvs_api::{Client, NextHolder, status::{ServerStatus, ServiceStatus, Status, VipStatus}};
+use crate::{CommandFailure, Exit, args::ExplainArgs, render, terminal};
+use lvs_base::clock::{BootClock, Clock, unix_ms};
+use lvs_events::EventHistory;
+use lvs_model::{Event, EventKind, Scope, ServerSelector, ServiceName, Severity, VipName};
 use serde::Serialize;
 use std::{net::IpAddr, time::Duration};
 use tokio::time::timeout;
@@ -153,7 +148,7 @@ fn unknown(status: &Status, of: &ServerSelector) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::status::sample;
+    use lvs_api::status::sample;
 
     #[test]
     fn selector_matches_name_address_and_service() {

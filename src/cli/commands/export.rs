@@ -1,9 +1,7 @@
 //! `lvs-agent export`: prints the cluster configuration as a cluster file.
 
-use crate::{
-    api::{Client, LEFT_OUT},
-    cli::{CommandFailure, Exit, args::ExportArgs, terminal},
-};
+use lvs_api::{Client, LEFT_OUT};
+use crate::{CommandFailure, Exit, args::ExportArgs, terminal};
 use std::{
     fs::OpenOptions,
     io::{self, Write},

@@ -1,11 +1,9 @@
 //! `lvs-agent health`, which follows the conventions of Nagios plugins.
 
 use super::{client, print_json};
-use crate::{
-    api::{Status, status::Health},
-    cli::{Args, CommandFailure, Exit, args::HealthArgs, render, terminal},
-    model::{Condition, Scope, ServiceName, Severity},
-};
+use lvs_api::{Status, status::Health};
+use crate::{Args, CommandFailure, Exit, args::HealthArgs, render, terminal};
+use lvs_model::{Condition, Scope, ServiceName, Severity};
 use serde::Serialize;
 use std::process::ExitCode;
 use tokio::time::timeout;
@@ -32,7 +30,7 @@ pub(super) async fn run(args: &Args, how: &HealthArgs) -> ExitCode {
 }
 
 /// Reports wrong arguments as unknown: their usual exit code, 2, would mean critical.
-pub(in crate::cli) fn wrong_usage(error: &clap::Error) -> ExitCode {
+pub(in crate) fn wrong_usage(error: &clap::Error) -> ExitCode {
     let text = error.to_string();
     // The exit code says the same if the line cannot be printed.
     let _ = terminal::print(&render::plugin_line(Health::Unknown, text.lines().next().unwrap_or_default(), &[]));
@@ -80,7 +78,7 @@ impl Report {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::status::sample;
+    use lvs_api::status::sample;
 
     fn with_another_service_down() -> Status {
         let mut status = sample::status();

@@ -1,14 +1,8 @@
 //! `lvs-agent identity`: manages client certificates for the remote API.
 
 use super::{palette, print_json, print_table};
-use crate::{
-    api::{Client, IdentityMade, IdentityRequest},
-    cli::{
-        CommandFailure, Exit,
-        args::{IdentityCommand, IdentityCreateArgs},
-        render, terminal,
-    },
-};
+use lvs_api::{Client, IdentityMade, IdentityRequest};
+use crate::{CommandFailure, Exit, args::{IdentityCommand, IdentityCreateArgs}, render, terminal};
 use std::{
     fs::{File, OpenOptions},
     io::{self, Write},

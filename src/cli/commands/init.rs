@@ -1,11 +1,9 @@
 //! `lvs-agent init`: creates a cluster.
 
 use super::print_json;
-use crate::{
-    api::{Client, InitRequest},
-    cli::{CommandFailure, Exit, args::InitArgs, render, terminal},
-    model::Level,
-};
+use lvs_api::{Client, InitRequest};
+use crate::{CommandFailure, Exit, args::InitArgs, render, terminal};
+use lvs_model::Level;
 
 pub(super) async fn run(client: &Client, args: &InitArgs) -> Result<Exit, CommandFailure> {
     let made = client.init(&InitRequest { level: args.level.map(Level) }).await?;

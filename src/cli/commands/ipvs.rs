@@ -1,24 +1,11 @@
 //! `lvs-agent ipvs`: reads the local kernel directly, so it also works without an agent.
 
 use super::input_file;
-use crate::{
-    api::{Client, NodeIpvs, NodeTable, NodeZeroed, ZeroRequest},
-    base::{errors::with_sources, io::port_names::PortNames, text::decode},
-    cli::{
-        CommandFailure, Exit,
-        args::{IpvsCommand, IpvsListArgs, IpvsRestoreArgs, IpvsServiceArgs, IpvsZeroArgs},
-        render::ipvs::{self, Columns, Style},
-        terminal,
-    },
-    config::{cluster, value::MAX_ADDRESSES},
-    import::ipvsadm::{self, Names, Origin},
-    kernel::{
-        DataPlaneError, ServiceKey,
-        io::{Ipvs, connections},
-        listing::{Listing, WantedConnections},
-    },
-    model::NodeName,
-};
+use lvs_api::{Client, NodeIpvs, NodeTable, NodeZeroed, ZeroRequest};
+use lvs_base::{errors::with_sources, io::port_names::PortNames, text::decode};
+use crate::{CommandFailure, Exit, args::{IpvsCommand, IpvsListArgs, IpvsRestoreArgs, IpvsServiceArgs, IpvsZeroArgs}, render::ipvs::{self, Columns, Style}, terminal, import::ipvsadm::{self, Names, Origin}};
+use lvs_model::{config::{cluster, value::MAX_ADDRESSES}, NodeName};
+use lvs_dataplane::kernel::{DataPlaneError, ServiceKey, io::{Ipvs, connections}, listing::{Listing, WantedConnections}};
 use std::{
     cell::RefCell,
     collections::BTreeMap,

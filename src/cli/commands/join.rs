@@ -1,16 +1,10 @@
 //! `lvs-agent join`: joins a cluster and waits until this node has the configuration.
 
 use super::print_json;
-use crate::{
-    api::{Client, ClientError, JoinAnswer, JoinOrder, Status},
-    cli::{
-        CommandFailure, Exit,
-        args::JoinArgs,
-        terminal::{self, Progress},
-    },
-    config::io::read_text,
-    link::token::{BadToken, JoinToken},
-};
+use lvs_api::{Client, ClientError, JoinAnswer, JoinOrder, Status};
+use crate::{CommandFailure, Exit, args::JoinArgs, terminal::{self, Progress}};
+use lvs_model::config::io::read_text;
+use lvs_transport::token::{BadToken, JoinToken};
 use std::{fs::File, io::stdin, path::Path, time::Duration};
 use tokio::time::{Instant, interval, sleep};
 use zeroize::Zeroizing;
@@ -129,7 +123,7 @@ impl std::fmt::Display for JoinProgress {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::status::sample;
+    use lvs_api::status::sample;
 
     #[test]
     fn join_is_done_once_the_configuration_is_applied() {

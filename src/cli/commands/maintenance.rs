@@ -5,16 +5,9 @@ use super::{
     servers::{Drained, TIMEOUT, until_drained},
     switchover::{counted_down, held_by},
 };
-use crate::{
-    api::{Client, NodeMaintenanceAnswer, NodeMaintenanceRequest, ServerOfService, Status},
-    cli::{
-        CommandFailure, Exit,
-        args::{MaintenanceArgs, MaintenanceSwitch},
-        render,
-        terminal::{self, Progress},
-    },
-    model::{DurationText, NodeName, Role},
-};
+use lvs_api::{Client, NodeMaintenanceAnswer, NodeMaintenanceRequest, ServerOfService, Status};
+use crate::{CommandFailure, Exit, args::{MaintenanceArgs, MaintenanceSwitch}, render, terminal::{self, Progress}};
+use lvs_model::{DurationText, NodeName, Role};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 

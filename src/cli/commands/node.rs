@@ -1,15 +1,9 @@
 //! `lvs-agent node`: lists and manages members.
 
 use super::{inside, palette, print_json, print_table};
-use crate::{
-    api::Client,
-    cli::{
-        CommandFailure, Exit,
-        args::{NodeCommand, NodeRemoveArgs},
-        render, terminal,
-    },
-    model::NodeName,
-};
+use lvs_api::Client;
+use crate::{CommandFailure, Exit, args::{NodeCommand, NodeRemoveArgs}, render, terminal};
+use lvs_model::NodeName;
 
 pub(super) async fn run(client: &Client, command: &NodeCommand) -> Result<Exit, CommandFailure> {
     match command {

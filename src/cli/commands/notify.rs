@@ -1,23 +1,11 @@
 //! `lvs-agent notify test`: sends a test message to each receiver of agent.toml.
 
 use super::{check::script_runner, palette, print_json};
-use crate::{
-    base::{
-        errors::with_sources,
-        io::privilege::{AGENT, give_up},
-    },
-    cli::{
-        Args, CommandFailure, Exit,
-        args::NotifyTestArgs,
-        render::{self, ReceiverTest},
-        terminal,
-    },
-    config::load_agent,
-    events::delivery::{Sender, send_test},
-    health::io::script::ScriptRunner,
-    model::{EventReceiver, NotifyTarget},
-    tasks::Tasks,
-};
+use lvs_base::{errors::with_sources, io::privilege::{AGENT, give_up}, tasks::Tasks};
+use crate::{Args, CommandFailure, Exit, args::NotifyTestArgs, render::{self, ReceiverTest}, terminal};
+use lvs_model::{config::load_agent, EventReceiver, NotifyTarget};
+use lvs_events::delivery::{Sender, send_test};
+use lvs_health::io::script::ScriptRunner;
 use futures_util::future::join_all;
 use tokio_util::sync::CancellationToken;
 

@@ -1,13 +1,9 @@
 //! `lvs-agent plan`: shows what a cluster file would change.
 
 use super::{cluster_file, palette, print_json};
-use crate::{
-    api::{Client, PlanRequest},
-    cli::{CommandFailure, Exit, args::PlanArgs, render, terminal},
-    config::cluster,
-    rules::{RuleSet, removals},
-    status::warnings::mysql_port,
-};
+use lvs_api::{Client, PlanRequest};
+use crate::{CommandFailure, Exit, args::PlanArgs, render, terminal};
+use lvs_model::{config::{cluster, mysql_port}, state::{RuleSet, removals}};
 
 pub(super) async fn run(client: &Client, args: &PlanArgs) -> Result<Exit, CommandFailure> {
     let (file_name, text) = cluster_file(&args.file)?;

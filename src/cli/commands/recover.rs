@@ -1,17 +1,10 @@
 //! `lvs-agent recover`: rebuilds a cluster that has lost quorum.
 
 use super::{print_json, upgrade::too_old};
-use crate::{
-    api::{Client, RecoverRequest, Status},
-    cli::{
-        CommandFailure, Exit,
-        args::RecoverArgs,
-        render,
-        terminal::{self, Progress},
-    },
-    members::{Backup, MAX_BACKUP_BYTES},
-    model::NodeName,
-};
+use lvs_api::{Client, RecoverRequest, Status};
+use crate::{CommandFailure, Exit, args::RecoverArgs, render, terminal::{self, Progress}};
+use lvs_cluster::members::{Backup, MAX_BACKUP_BYTES};
+use lvs_model::NodeName;
 use std::{
     fs::File,
     io::{self, Read},

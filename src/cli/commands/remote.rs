@@ -1,14 +1,9 @@
 //! Loads the client certificate, key and trusted CAs for `--server`.
 
-use crate::{
-    api::RemoteAgent,
-    base::errors::with_sources,
-    cli::{CommandFailure, Exit, args::RemoteArgs},
-    link::{
-        io::files,
-        tls::{Credentials, Presented, Trust},
-    },
-};
+use lvs_api::RemoteAgent;
+use lvs_base::errors::with_sources;
+use crate::{CommandFailure, Exit, args::RemoteArgs};
+use lvs_transport::{io::files, tls::{Credentials, Presented, Trust}};
 use x509_parser::{certificate::X509Certificate, prelude::FromDer};
 
 pub(super) fn server(name: &str, args: &RemoteArgs) -> Result<RemoteAgent, CommandFailure> {

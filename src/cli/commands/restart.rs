@@ -5,14 +5,8 @@ mod decide;
 mod service;
 
 use super::print_json;
-use crate::{
-    api::{Client, ClientError, Status, SwitchoverRequest, Version},
-    cli::{
-        CommandFailure, Exit,
-        args::RestartArgs,
-        terminal::{self, Progress},
-    },
-};
+use lvs_api::{Client, ClientError, Status, SwitchoverRequest, Version};
+use crate::{CommandFailure, Exit, args::RestartArgs, terminal::{self, Progress}};
 use decide::{Spared, how_to_go_back, may_mix, not_back, spared, worker_first};
 use std::{path::Path, time::Duration};
 use tokio::time::{Instant, sleep};

@@ -1,14 +1,8 @@
 //! `lvs-agent keys rotate` and `ca rotate`: start a rotation and show its progress.
 
 use super::{inside, print_json};
-use crate::{
-    api::{Client, ClientError, IdentityStatus, status::SecurityStatus},
-    cli::{
-        CommandFailure, Exit,
-        args::RotateArgs,
-        terminal::{self, Progress},
-    },
-};
+use lvs_api::{Client, ClientError, IdentityStatus, status::SecurityStatus};
+use crate::{CommandFailure, Exit, args::RotateArgs, terminal::{self, Progress}};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -138,7 +132,7 @@ impl RotationSubject {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::KeyId;
+    use lvs_model::KeyId;
 
     #[test]
     fn rotation_ends_when_only_the_new_key_remains() {

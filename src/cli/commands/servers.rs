@@ -1,16 +1,9 @@
 //! `lvs-agent drain`, `disable`, `enable` and `weight`: overrides for real servers.
 
 use super::print_json;
-use crate::{
-    api::{Client, MaintainedServer, MaintenanceAnswer, MaintenanceList, MaintenanceRequest, ServerOfService},
-    cli::{
-        CommandFailure, Exit,
-        args::{DrainArgs, ServersArgs, WeightArgs},
-        render,
-        terminal::{self, Progress},
-    },
-    model::{DurationText, MaintenanceChange, Weight},
-};
+use lvs_api::{Client, MaintainedServer, MaintenanceAnswer, MaintenanceList, MaintenanceRequest, ServerOfService};
+use crate::{CommandFailure, Exit, args::{DrainArgs, ServersArgs, WeightArgs}, render, terminal::{self, Progress}};
+use lvs_model::{DurationText, MaintenanceChange, Weight};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -182,7 +175,8 @@ impl Remaining {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{api::MaintenanceStatus, model::Halt};
+    use lvs_api::MaintenanceStatus;
+    use lvs_model::Halt;
 
     #[test]
     fn remaining_counts_only_reachable_directors() {

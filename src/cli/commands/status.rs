@@ -1,11 +1,9 @@
 //! `lvs-agent status`: shows the cluster, once or continuously.
 
 use super::{palette, print_json};
-use crate::{
-    api::{Client, ClientError, MaintenanceStatus, ServerOfService, Status},
-    cli::{CommandFailure, Exit, args::StatusArgs, render, terminal},
-    model::{Halt, ServiceName},
-};
+use lvs_api::{Client, ClientError, MaintenanceStatus, ServerOfService, Status};
+use crate::{CommandFailure, Exit, args::StatusArgs, render, terminal};
+use lvs_model::{Halt, ServiceName};
 use std::{
     io::{IsTerminal, stdout},
     time::Duration,

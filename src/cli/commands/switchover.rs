@@ -1,16 +1,9 @@
 //! `lvs-agent switchover`: moves VIP groups to another director.
 
 use super::print_json;
-use crate::{
-    api::{Client, ClientError, SwitchoverRequest},
-    cli::{
-        CommandFailure, Exit,
-        args::SwitchoverArgs,
-        render,
-        terminal::{self, Progress},
-    },
-    model::NodeName,
-};
+use lvs_api::{Client, ClientError, SwitchoverRequest};
+use crate::{CommandFailure, Exit, args::SwitchoverArgs, render, terminal::{self, Progress}};
+use lvs_model::NodeName;
 use std::{pin::pin, time::Duration};
 use tokio::time::{Instant, sleep};
 

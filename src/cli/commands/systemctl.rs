@@ -1,6 +1,6 @@
 //! Runs systemctl with a timeout.
 
-use crate::base::errors::with_sources;
+use lvs_base::errors::with_sources;
 use std::{
     process::{Output, Stdio},
     time::Duration,

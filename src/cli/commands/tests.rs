@@ -1,15 +1,9 @@
 //! Runs every command against a fake agent and checks its exit code.
 
 use super::*;
-use crate::{
-    api::{
-        self, AdminListener, SecurityAdmin, TokenRequest,
-        fake::{Fake, SocketDir},
-    },
-    link::io::files,
-    model::{Role, Roles},
-    rules::Warning,
-};
+use lvs_api::{AdminListener, SecurityAdmin, TokenRequest, fake::{Fake, SocketDir}};
+use lvs_transport::io::files;
+use lvs_model::{Role, Roles, state::Warning};
 use clap::{CommandFactory, Parser};
 use std::{io::IsTerminal, os::unix::fs::PermissionsExt, sync::Arc};
 use tokio::net::TcpListener;
@@ -30,7 +24,7 @@ async fn commands_exit_as_documented() {
     assert_eq!(exit(&place, "status").await, Exit::NotReachable);
     assert_eq!(exit(&place, "version --json").await, Exit::Ok, "version needs no agent");
     let listener = AdminListener::bind(&place.socket()).unwrap();
-    tokio::spawn(api::serve(listener, fake.clone(), CancellationToken::new()));
+    tokio::spawn(lvs_api::serve(listener, fake.clone(), CancellationToken::new()));
 
     let file = |name: &str, text: &str| {
         let path = place.socket().with_file_name(name);
@@ -132,7 +126,7 @@ async fn warnings_fail_only_with_strict() {
 
 fn serve(place: &SocketDir, fake: &Arc<Fake>) {
     let listener = AdminListener::bind(&place.socket()).unwrap();
-    tokio::spawn(api::serve(listener, fake.clone(), CancellationToken::new()));
+    tokio::spawn(lvs_api::serve(listener, fake.clone(), CancellationToken::new()));
 }
 
 #[tokio::test]
@@ -313,7 +307,7 @@ async fn identity_file_is_enough_for_remote_use() {
     serve(&place, &fake);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let server = listener.local_addr().unwrap();
-    tokio::spawn(api::serve_remote(listener, fake.credentials(), fake.clone(), fake.clone(), CancellationToken::new()));
+    tokio::spawn(lvs_api::serve_remote(listener, fake.credentials(), fake.clone(), fake.clone(), CancellationToken::new()));
     let file = |name: &str| place.socket().with_file_name(name).display().to_string();
     let (ann, eve) = (file("ann.pem"), file("eve.pem"));
     assert_eq!(exit(&place, &format!("identity create ann --admin --output {ann}")).await, Exit::Ok);

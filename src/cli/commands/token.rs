@@ -1,15 +1,9 @@
 //! `lvs-agent token`: manages join tokens.
 
 use super::{palette, print_json, print_table};
-use crate::{
-    api::{Client, Status, TokenRequest},
-    cli::{
-        CommandFailure, Exit,
-        args::{TokenCommand, TokenCreateArgs},
-        render, terminal,
-    },
-    model::Role,
-};
+use lvs_api::{Client, Status, TokenRequest};
+use crate::{CommandFailure, Exit, args::{TokenCommand, TokenCreateArgs}, render, terminal};
+use lvs_model::Role;
 use std::net::SocketAddr;
 
 /// Number of seeds in the printed `join` command. One responding seed is enough.
@@ -59,7 +53,7 @@ fn seeds(status: &Status) -> Vec<SocketAddr> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::status::sample;
+    use lvs_api::status::sample;
 
     #[test]
     fn seeds_start_with_this_node_then_directors() {

@@ -1,10 +1,8 @@
 //! `lvs-agent upgrade`: shows or raises the compatibility level.
 
 use super::{palette, print_json};
-use crate::{
-    api::{Client, ClientError, FinishAnswer},
-    cli::{CommandFailure, Exit, args::UpgradeCommand, render, terminal},
-};
+use lvs_api::{Client, ClientError, FinishAnswer};
+use crate::{CommandFailure, Exit, args::UpgradeCommand, render, terminal};
 
 pub(super) async fn run(client: &Client, command: &UpgradeCommand) -> Result<Exit, CommandFailure> {
     match command {

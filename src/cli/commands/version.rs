@@ -1,10 +1,8 @@
 //! `lvs-agent version`: shows the versions of this binary and of the agent.
 
 use super::print_json;
-use crate::{
-    api::{Client, Formats, Version},
-    cli::{CommandFailure, Exit, args::VersionArgs, terminal},
-};
+use lvs_api::{Client, Formats, Version};
+use crate::{CommandFailure, Exit, args::VersionArgs, terminal};
 
 /// Succeeds even without an agent, since this binary's version is always known.
 pub(super) async fn run(client: Result<Client, CommandFailure>, args: &VersionArgs) -> Result<Exit, CommandFailure> {

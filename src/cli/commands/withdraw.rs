@@ -2,17 +2,11 @@
 //! records in the data directory.
 
 use super::print_json;
-use crate::{
-    api::{Client, ClientError, WithdrawAnswer},
-    base::errors::with_sources,
-    cli::{
-        CommandFailure, Exit,
-        args::WithdrawArgs,
-        terminal::{self, Progress},
-    },
-    guard::{self, DataDirLock, LockError},
-    reconcile,
-};
+use lvs_api::{Client, ClientError, WithdrawAnswer};
+use lvs_base::errors::with_sources;
+use crate::{CommandFailure, Exit, args::WithdrawArgs, terminal::{self, Progress}};
+use lvs_vip::guard::{self, DataDirLock, LockError};
+use lvs_dataplane::reconcile;
 use std::{path::Path, time::Duration};
 use tokio::time::{Instant, sleep};
 

@@ -5,10 +5,8 @@ use super::{
     grid::{Cell, Grid, Row},
     text::{Palette, Tone, clean, columns},
 };
-use crate::{
-    health::{hysteresis::Grade, observer::ProbeResult},
-    rules::Target,
-};
+use lvs_health::{hysteresis::Grade, observer::ProbeResult};
+use lvs_model::state::Target;
 use std::net::SocketAddr;
 
 /// A longer reason is printed below its row.
@@ -16,14 +14,14 @@ const REASON: usize = 32;
 
 /// The result of one probe.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(in crate::cli) struct Probed {
-    pub(in crate::cli) target: Target,
-    pub(in crate::cli) address: SocketAddr,
-    pub(in crate::cli) result: ProbeResult,
+pub(in crate) struct Probed {
+    pub(in crate) target: Target,
+    pub(in crate) address: SocketAddr,
+    pub(in crate) result: ProbeResult,
 }
 
 /// Returns the name of an outcome, as used in text and JSON output.
-pub(in crate::cli) const fn outcome(grade: Grade) -> &'static str {
+pub(in crate) const fn outcome(grade: Grade) -> &'static str {
     match grade {
         Grade::Passed => "passed",
         Grade::Failed => "failed",
@@ -33,7 +31,7 @@ pub(in crate::cli) const fn outcome(grade: Grade) -> &'static str {
 }
 
 /// Renders a table of results.
-pub(in crate::cli) fn probed(probes: &[Probed], palette: Palette) -> String {
+pub(in crate) fn probed(probes: &[Probed], palette: Palette) -> String {
     let rows = probes.iter().map(row).collect();
     let lines = Grid { headers: vec!["SERVER", "ADDRESS", "RESULT", "TIME", "REASON"], rows }.lines(0, WIDTH, palette);
     lines.iter().map(|line| format!("{line}\n")).collect()

@@ -1,11 +1,8 @@
 //! Renders the result of `configure`.
 
 use super::text::clean;
-use crate::{
-    config::{agent::DEFAULT_FILE, agent_file::short},
-    kernel::own_address::TakenFrom,
-    model::{NodeName, Role, Roles},
-};
+use lvs_model::{config::{agent::DEFAULT_FILE, agent_file::short}, NodeName, Role, Roles};
+use lvs_dataplane::kernel::own_address::TakenFrom;
 use serde::Serialize;
 use std::{
     net::SocketAddr,
@@ -15,7 +12,7 @@ use std::{
 /// What `configure` did with the systemd service.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub(in crate::cli) enum ServiceOutcome {
+pub(in crate) enum ServiceOutcome {
     Started,
     /// Restarted to pick up the new file.
     Restarted,
@@ -33,28 +30,28 @@ pub(in crate::cli) enum ServiceOutcome {
 
 /// The result of `configure`, which is also its JSON output.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub(in crate::cli) struct Configured {
+pub(in crate) struct Configured {
     /// The path of agent.toml.
-    pub(in crate::cli) config: PathBuf,
-    pub(in crate::cli) node: NodeName,
-    pub(in crate::cli) roles: Roles,
-    pub(in crate::cli) address: SocketAddr,
+    pub(in crate) config: PathBuf,
+    pub(in crate) node: NodeName,
+    pub(in crate) roles: Roles,
+    pub(in crate) address: SocketAddr,
     /// The interface that currently has the address, if any.
-    pub(in crate::cli) interface: Option<String>,
+    pub(in crate) interface: Option<String>,
     /// How the address was chosen.
-    pub(in crate::cli) taken_from: TakenFrom,
+    pub(in crate) taken_from: TakenFrom,
     /// False if the file was up to date, or for a dry run.
-    pub(in crate::cli) written: bool,
+    pub(in crate) written: bool,
     /// The backup of the previous file.
-    pub(in crate::cli) backup: Option<PathBuf>,
-    pub(in crate::cli) service: ServiceOutcome,
+    pub(in crate) backup: Option<PathBuf>,
+    pub(in crate) service: ServiceOutcome,
     /// The cluster that the node already belongs to.
-    pub(in crate::cli) member_of: Option<String>,
-    pub(in crate::cli) warnings: Vec<String>,
+    pub(in crate) member_of: Option<String>,
+    pub(in crate) warnings: Vec<String>,
 }
 
 /// Renders the chosen node name, roles and address.
-pub(in crate::cli) fn configuration_taken(done: &Configured) -> String {
+pub(in crate) fn configuration_taken(done: &Configured) -> String {
     let from = match (done.taken_from, &done.interface) {
         (TakenFrom::DefaultRoute, Some(interface)) => format!("from the default route on {interface}"),
         (TakenFrom::Interface, Some(interface)) => format!("the first address of {interface}"),
@@ -65,7 +62,7 @@ pub(in crate::cli) fn configuration_taken(done: &Configured) -> String {
     format!("node {}: {}\naddress {}, {}\n", done.node, done.roles, short(done.address), clean(&from))
 }
 
-pub(in crate::cli) fn configured(done: &Configured) -> String {
+pub(in crate) fn configured(done: &Configured) -> String {
     let path = done.config.display();
     let file = match (&done.backup, done.written) {
         (Some(backup), true) => format!("wrote {path}; the previous file is {}\n", backup.display()),
@@ -101,7 +98,7 @@ fn next(done: &Configured, runs: bool) -> String {
 }
 
 /// Renders warnings, one per line.
-pub(in crate::cli) fn warned(warnings: &[String]) -> String {
+pub(in crate) fn warned(warnings: &[String]) -> String {
     warnings.iter().map(|warning| format!("warning: {}\n", clean(warning))).collect()
 }
 

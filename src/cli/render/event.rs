@@ -4,14 +4,12 @@ use super::{
     Palette,
     text::{Tone, clean, moment},
 };
-use crate::{
-    events::EventHistory,
-    model::{Event, EventKind, NodeName},
-};
+use lvs_events::EventHistory;
+use lvs_model::{Event, EventKind, NodeName};
 
 /// Renders one line: time, node, kind, subject, text and, if there are several, the nodes that saw
 /// it.
-pub(in crate::cli) fn event(event: &Event, palette: Palette) -> String {
+pub(in crate) fn event(event: &Event, palette: Palette) -> String {
     let Event { unix_ms, node, kind, subject, text, seen_by, id: _, epoch: _ } = event;
     let tone = match kind {
         EventKind::ConditionRaised | EventKind::ServerDown | EventKind::ServiceShort | EventKind::NodeSilent => Tone::Bad,
@@ -40,7 +38,7 @@ pub(in crate::cli) fn event(event: &Event, palette: Palette) -> String {
 }
 
 /// Describes the nodes whose events are missing, and any truncation.
-pub(in crate::cli) fn missing_events(history: &EventHistory) -> Vec<String> {
+pub(in crate) fn missing_events(history: &EventHistory) -> Vec<String> {
     let unheard =
         history.unheard.iter().map(|unheard| format!("events from {} are missing: {}", unheard.node, clean(&unheard.why)));
     let partial = history.partial_before_unix_ms.map(|unix_ms| {
@@ -52,7 +50,8 @@ pub(in crate::cli) fn missing_events(history: &EventHistory) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{events::Unheard, rules::fixture::name};
+    use lvs_events::Unheard;
+    use lvs_model::state::fixture::name;
 
     #[test]
     fn event_is_one_line_with_utc_time() {

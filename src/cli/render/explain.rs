@@ -5,16 +5,14 @@ use super::{
     maintenance::{halted, slow_start, weighed, weight},
     text::{Tone, age, clean, for_so_long, moment, wrap},
 };
-use crate::{
-    api::status::{ObservationStatus, Pool, ServerStatus, ServiceStatus, VerdictStatus, VoteStatus},
-    model::Event,
-};
+use lvs_api::status::{ObservationStatus, Pool, ServerStatus, ServiceStatus, VerdictStatus, VoteStatus};
+use lvs_model::Event;
 
 /// The column at which values start, after their labels.
 const COLUMN: usize = 12;
 
 /// Renders a server's state, the reason for it, each checker's vote and what it needs to return.
-pub(in crate::cli) fn explanation(service: &ServiceStatus, server: &ServerStatus, palette: Palette) -> String {
+pub(in crate) fn explanation(service: &ServiceStatus, server: &ServerStatus, palette: Palette) -> String {
     let said = server.maintenance.as_ref();
     let weight = weight(server);
     let (tone, state) = match (said.and_then(halted), server.state) {
@@ -53,7 +51,7 @@ pub(super) fn entry(word: &str, text: &str) -> String {
 
 /// Renders the recent events of a server or VIP group with their ages. `None` means that the
 /// history timed out.
-pub(in crate::cli) fn changes(word: &str, events: Option<&[&Event]>, now_unix_ms: u64) -> String {
+pub(in crate) fn changes(word: &str, events: Option<&[&Event]>, now_unix_ms: u64) -> String {
     let told = |(nth, event): (usize, &&Event)| {
         let (ago, at) = (age(now_unix_ms.saturating_sub(event.unix_ms)), moment(event.unix_ms));
         entry(if nth == 0 { word } else { "" }, &format!("{ago} ago, {at}: {}", clean(&event.text)))
@@ -160,13 +158,8 @@ fn missing(service: &ServiceStatus, server: &ServerStatus) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        api::{
-            MaintenanceStatus,
-            status::{Status, sample},
-        },
-        model::{EventKind, Halt},
-    };
+    use lvs_api::{MaintenanceStatus, status::{Status, sample}};
+    use lvs_model::{EventKind, Halt};
 
     #[test]
     fn changes_show_age_time_and_text() {

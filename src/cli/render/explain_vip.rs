@@ -7,17 +7,12 @@ use super::{
     switchover::carried,
     text::{Tone, age, clean},
 };
-use crate::{
-    api::{
-        NextHolder,
-        status::{VipMode, VipStatus},
-    },
-    model::NodeName,
-};
+use lvs_api::{NextHolder, status::{VipMode, VipStatus}};
+use lvs_model::NodeName;
 
 /// Renders a VIP group's active director, its standby directors, the connections that the `next`
 /// director has synced, and any `notes` from the status.
-pub(in crate::cli) fn vip_explanation(vip: &VipStatus, next: Option<&NextHolder>, notes: &[&str], palette: Palette) -> String {
+pub(in crate) fn vip_explanation(vip: &VipStatus, next: Option<&NextHolder>, notes: &[&str], palette: Palette) -> String {
     let stranger = vip.vrrp.as_ref().and_then(|vrrp| vrrp.other_master);
     let (tone, holder) = match (&vip.holder, stranger) {
         (Some(holder), _) => (Tone::Good, format!("active on {holder}")),
@@ -76,13 +71,8 @@ fn others(vip: &VipStatus) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        api::{
-            MovedConnections,
-            status::{VrrpRouterStatus, VrrpState, VrrpStatus, sample},
-        },
-        rules::fixture::name,
-    };
+    use lvs_api::{MovedConnections, status::{VrrpRouterStatus, VrrpState, VrrpStatus, sample}};
+    use lvs_model::state::fixture::name;
 
     const PLAIN: Palette = Palette { colours: false };
 

@@ -5,10 +5,8 @@ use super::{
     grid::{Cell, note_lines},
     text::{Palette, Tone, clean, clip},
 };
-use crate::{
-    api::status::{Health, PoolCounts, Status},
-    model::{Condition, Severity},
-};
+use lvs_api::status::{Health, PoolCounts, Status};
+use lvs_model::{Condition, Severity};
 
 const INDENT: usize = 2;
 
@@ -22,7 +20,7 @@ fn label(health: Health) -> (&'static str, Tone) {
 }
 
 /// Summarises the worst condition and the number of others, or the cluster's totals if healthy.
-pub(in crate::cli) fn health_summary(status: &Status) -> String {
+pub(in crate) fn health_summary(status: &Status) -> String {
     let mut problems = status.conditions.iter().filter(|condition| condition.severity > Severity::Info);
     match (problems.next(), problems.count()) {
         (Some(worst), 0) => worst.message.clone(),
@@ -40,7 +38,7 @@ pub(in crate::cli) fn health_summary(status: &Status) -> String {
 }
 
 /// The output of a Nagios plugin: one line, with performance data after the only `|`.
-pub(in crate::cli) fn plugin_line(health: Health, summary: &str, conditions: &[Condition]) -> String {
+pub(in crate) fn plugin_line(health: Health, summary: &str, conditions: &[Condition]) -> String {
     let count = |severity| conditions.iter().filter(|condition| condition.severity == severity).count();
     let data = match health {
         Health::Unknown => String::new(),
@@ -81,7 +79,7 @@ fn lines(tone: Tone, text: &str, palette: Palette) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::status::sample;
+    use lvs_api::status::sample;
 
     #[test]
     fn server_text_cannot_add_lines_or_performance_data() {

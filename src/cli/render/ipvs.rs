@@ -1,13 +1,8 @@
 //! Renders IPVS tables in the formats of ipvsadm(8).
 
-use crate::{
-    base::io::port_names::PortNames,
-    kernel::{
-        Dest, Family, Forward, ServiceKey, ServiceOptions, SyncDaemon,
-        listing::{Connection, Counters, ListedDest, ListedService, Listing, Timeouts},
-    },
-    model::{Protocol, Scheduler, Tunnel, TunnelChecksum},
-};
+use lvs_base::io::port_names::PortNames;
+use lvs_dataplane::kernel::{Dest, Family, Forward, ServiceKey, ServiceOptions, SyncDaemon, listing::{Connection, Counters, ListedDest, ListedService, Listing, Timeouts}};
+use lvs_model::{Protocol, Scheduler, Tunnel, TunnelChecksum};
 use std::{
     fmt::{self, Write},
     net::{IpAddr, Ipv4Addr, SocketAddr},

@@ -4,16 +4,14 @@ use super::{
     grid::{Cell, Grid, Row},
     text::{Palette, Tone, clean, date},
 };
-use crate::{
-    api::{NodeVersion, RecoverAnswer, UpgradeStatus},
-    members::Backup,
-    model::NodeName,
-};
+use lvs_api::{NodeVersion, RecoverAnswer, UpgradeStatus};
+use lvs_cluster::members::Backup;
+use lvs_model::NodeName;
 
 const WIDTH: usize = 100;
 
 /// The level, a table of the nodes, and the next step.
-pub(in crate::cli) fn upgrade(status: &UpgradeStatus, palette: Palette) -> String {
+pub(in crate) fn upgrade(status: &UpgradeStatus, palette: Palette) -> String {
     let UpgradeStatus { level, max_level, nodes } = status;
     let grid = Grid { headers: vec!["NODE", "STATE", "VERSION", "COMMIT", "MAX LEVEL"], rows: nodes.iter().map(row).collect() };
     let mut lines = vec![format!("cluster level {level}; this node supports up to {max_level}"), String::new()];
@@ -37,14 +35,14 @@ fn row(node: &NodeVersion) -> Row {
 }
 
 /// Describes a backup in one line.
-pub(in crate::cli) fn backup_summary(backup: &Backup) -> String {
+pub(in crate) fn backup_summary(backup: &Backup) -> String {
     let Backup { made_by, made_unix_s, state, .. } = backup;
     let (cluster, made) = (clean(&state.cluster_id), date(*made_unix_s));
     format!("the backup of cluster {cluster} at revision {}, created on {made_by} at {made}", state.revision)
 }
 
 /// Renders the result of a recovery and the remaining steps.
-pub(in crate::cli) fn recovered(answer: &RecoverAnswer, missing: &[NodeName]) -> String {
+pub(in crate) fn recovered(answer: &RecoverAnswer, missing: &[NodeName]) -> String {
     let RecoverAnswer { cluster_id, node, revision } = answer;
     let done = format!("recovered cluster {} on {node}, at revision {revision}\n", clean(cluster_id));
     if missing.is_empty() {

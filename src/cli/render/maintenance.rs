@@ -1,10 +1,8 @@
 //! Renders a server's overrides and effective weight.
 
 use super::text::date;
-use crate::{
-    api::{MaintenanceStatus, status::ServerStatus},
-    model::Halt,
-};
+use lvs_api::{MaintenanceStatus, status::ServerStatus};
+use lvs_model::Halt;
 
 /// Renders `drained since 2026-12-20 09:30 UTC, 3 connections`, or `None` if the server is in
 /// service.
@@ -45,7 +43,7 @@ pub(super) fn slow_start(server: &ServerStatus) -> Option<String> {
 }
 
 /// Renders warnings, one per line.
-pub(in crate::cli) fn consequences(warnings: &[String]) -> String {
+pub(in crate) fn consequences(warnings: &[String]) -> String {
     warnings.iter().map(|warning| format!("warning: {}\n", super::text::clean(warning))).collect()
 }
 
@@ -66,7 +64,7 @@ mod tests {
         let told = [&drained, &disabled, &MaintenanceStatus::default()].map(halted);
         let since = "since 2026-11-18 11:06 UTC";
         assert_eq!(told, [Some(format!("drained {since}, 3 connections")), Some(format!("disabled {since}")), None]);
-        let mut server = crate::api::status::sample::status().services.remove(0).servers.remove(0);
+        let mut server = lvs_api::status::sample::status().services.remove(0).servers.remove(0);
         assert_eq!((weighed(&server), weight(&server)), (None, 1));
         server.check_weight = Some(9);
         assert_eq!((weighed(&server).as_deref(), weight(&server)), (Some("9 set by its health check, 1 in the cluster file"), 9));

@@ -5,17 +5,15 @@ use super::{
     grid::{Cell, Grid, Row},
     text::{Palette, Tone},
 };
-use crate::{
-    api::status::{ObservationStatus, ServerStatus, Status, VerdictStatus, VoteStatus},
-    model::{NodeName, ServiceName},
-};
+use lvs_api::status::{ObservationStatus, ServerStatus, Status, VerdictStatus, VoteStatus};
+use lvs_model::{NodeName, ServiceName};
 use std::collections::BTreeSet;
 
 /// Maximum checkers per table. Any others go into further tables.
 const OBSERVERS: usize = 9;
 
 /// `status --matrix`
-pub(in crate::cli) fn matrix(status: &Status, palette: Palette) -> String {
+pub(in crate) fn matrix(status: &Status, palette: Palette) -> String {
     let all = status.services.iter().flat_map(|service| service.servers.iter().map(move |server| (&service.name, server)));
     let servers: Vec<(&ServiceName, &ServerStatus)> =
         all.filter(|(_, server)| server.verdict != VerdictStatus::Unchecked).collect();
@@ -65,7 +63,7 @@ fn found(vote: Option<&VoteStatus>) -> Cell {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::status::sample;
+    use lvs_api::status::sample;
 
     #[test]
     fn each_server_has_a_row_and_each_observer_a_column() {

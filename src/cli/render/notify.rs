@@ -9,16 +9,16 @@ use serde::Serialize;
 
 /// The result for one receiver. The JSON field names are stable.
 #[derive(Debug, Serialize)]
-pub(in crate::cli) struct ReceiverTest {
+pub(in crate) struct ReceiverTest {
     /// The position of its table in agent.toml, from 1.
-    pub(in crate::cli) number: usize,
-    pub(in crate::cli) receiver: String,
-    pub(in crate::cli) ok: bool,
-    pub(in crate::cli) error: Option<String>,
+    pub(in crate) number: usize,
+    pub(in crate) receiver: String,
+    pub(in crate) ok: bool,
+    pub(in crate) error: Option<String>,
 }
 
 /// One row for each receiver, with the error below it.
-pub(in crate::cli) fn receiver_tests(results: &[ReceiverTest], palette: Palette) -> String {
+pub(in crate) fn receiver_tests(results: &[ReceiverTest], palette: Palette) -> String {
     let row = |ReceiverTest { number, receiver, ok, error }: &ReceiverTest| {
         let result = if *ok { Cell::new(Tone::Good, "ok") } else { Cell::new(Tone::Bad, "failed") };
         let cells = vec![number.to_string().into(), result, clean(receiver).into()];

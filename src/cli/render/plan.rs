@@ -1,17 +1,14 @@
 //! Renders the output of `plan` and `apply`.
 
 use super::text::{Palette, Tone, clean};
-use crate::{
-    api::{ApplyAnswer, PlanAnswer},
-    config::cluster::PartPlaces,
-    rules::{Difference, Warning},
-};
+use lvs_api::{ApplyAnswer, PlanAnswer};
+use lvs_model::{config::cluster::PartPlaces, state::{Difference, Warning}};
 
 /// Maximum number of changes printed as text.
 const SHOWN_CHANGES: usize = 1000;
 
 /// Renders a plan, one line per change.
-pub(in crate::cli) fn plan(plan: &PlanAnswer, palette: Palette) -> String {
+pub(in crate) fn plan(plan: &PlanAnswer, palette: Palette) -> String {
     if plan.changes.is_empty() {
         return format!("no changes: the cluster is at revision {}\n", plan.revision);
     }
@@ -21,7 +18,7 @@ pub(in crate::cli) fn plan(plan: &PlanAnswer, palette: Palette) -> String {
 }
 
 /// Renders the changes that an apply made.
-pub(in crate::cli) fn applied(answer: &ApplyAnswer, palette: Palette) -> String {
+pub(in crate) fn applied(answer: &ApplyAnswer, palette: Palette) -> String {
     if !answer.changed {
         return format!("no changes: the cluster is at revision {}\n", answer.revision);
     }
@@ -29,7 +26,7 @@ pub(in crate::cli) fn applied(answer: &ApplyAnswer, palette: Palette) -> String 
 }
 
 /// Renders warnings, one per line, each with its position in the file if known.
-pub(in crate::cli) fn warnings(warnings: &[Warning], name: &str, text: &str) -> String {
+pub(in crate) fn warnings(warnings: &[Warning], name: &str, text: &str) -> String {
     // Parsing a large file again is slow, so skip it if there are no warnings.
     let places = if warnings.is_empty() { PartPlaces::default() } else { PartPlaces::of(name, text) };
     let line = |warning: &Warning| {
@@ -40,7 +37,7 @@ pub(in crate::cli) fn warnings(warnings: &[Warning], name: &str, text: &str) -> 
 }
 
 /// Renders notes only if there are changes, so that reapplying a file stays quiet.
-pub(in crate::cli) fn notes(notes: &[String], changes: &[Difference]) -> String {
+pub(in crate) fn notes(notes: &[String], changes: &[Difference]) -> String {
     let told = if changes.is_empty() { &[] } else { notes };
     told.iter().map(|note| format!("note: {}\n", clean(note))).collect()
 }
@@ -64,7 +61,7 @@ fn lines(changes: &[Difference], palette: Palette) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::rules::MissingInterface;
+    use lvs_model::state::MissingInterface;
 
     #[test]
     fn notes_are_shown_only_with_changes() {

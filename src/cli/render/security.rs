@@ -5,18 +5,12 @@ use super::{
     grid::{Cell, Grid, Row},
     text::{Palette, Tone, clean, date, day, wrap},
 };
-use crate::{
-    api::{
-        IdentityStatus, InitAnswer, Status, TokenMade, TokenStatus,
-        status::{ClusterStatus, NodeStatus},
-    },
-    config::value::DEFAULT_PORT,
-    model::{Access, Role, Roles},
-};
+use lvs_api::{IdentityStatus, InitAnswer, Status, TokenMade, TokenStatus, status::{ClusterStatus, NodeStatus}};
+use lvs_model::{config::value::DEFAULT_PORT, Access, Role, Roles};
 use std::net::SocketAddr;
 
 /// Renders the result of `init`, with the `join` command for the other nodes.
-pub(in crate::cli) fn founded(made: &InitAnswer) -> String {
+pub(in crate) fn founded(made: &InitAnswer) -> String {
     let InitAnswer { membership, seed, token } = made;
     let head = format!("created cluster {} with {} as its first member\n", membership.cluster_id, membership.node);
     match token {
@@ -29,7 +23,7 @@ pub(in crate::cli) fn founded(made: &InitAnswer) -> String {
 }
 
 /// Renders a new token with its `join` command.
-pub(in crate::cli) fn token(made: &TokenMade, members: &[SocketAddr]) -> String {
+pub(in crate) fn token(made: &TokenMade, members: &[SocketAddr]) -> String {
     let whom = if made.status.uses_left == 1 { "the new node" } else { "each new node" };
     format!("Run this on {whom}:\n{}", invitation(made, members))
 }
@@ -69,7 +63,7 @@ fn allowed(roles: &Roles) -> String {
 }
 
 /// Renders a table of tokens, or nothing if there are none.
-pub(in crate::cli) fn tokens(tokens: &[TokenStatus], palette: Palette) -> String {
+pub(in crate) fn tokens(tokens: &[TokenStatus], palette: Palette) -> String {
     let cells = |token: &TokenStatus| -> Vec<Cell> {
         let TokenStatus { id, roles, uses_left, expires_unix_s, made_by } = token;
         vec![
@@ -84,7 +78,7 @@ pub(in crate::cli) fn tokens(tokens: &[TokenStatus], palette: Palette) -> String
 }
 
 /// Renders a table of remote identities, or nothing if there are none.
-pub(in crate::cli) fn identities(identities: &[IdentityStatus], palette: Palette) -> String {
+pub(in crate) fn identities(identities: &[IdentityStatus], palette: Palette) -> String {
     let cells = |identity: &IdentityStatus| -> Vec<Cell> {
         let IdentityStatus { name, access, certificate, expires_unix_s } = identity;
         let tone = if *access == Access::Admin { Tone::Warn } else { Tone::Plain };
@@ -99,7 +93,7 @@ pub(in crate::cli) fn identities(identities: &[IdentityStatus], palette: Palette
 }
 
 /// Renders a new identity with a usage example.
-pub(in crate::cli) fn identity(identity: &IdentityStatus, file: &str) -> String {
+pub(in crate) fn identity(identity: &IdentityStatus, file: &str) -> String {
     let IdentityStatus { name, access, certificate: _, expires_unix_s } = identity;
     let may = match access {
         Access::ReadOnly => "read-only access",
@@ -114,7 +108,7 @@ pub(in crate::cli) fn identity(identity: &IdentityStatus, file: &str) -> String 
 }
 
 /// Renders a table of members with their Raft status, or nothing outside a cluster.
-pub(in crate::cli) fn nodes(status: &Status, palette: Palette) -> String {
+pub(in crate) fn nodes(status: &Status, palette: Palette) -> String {
     let Some(cluster) = &status.cluster else { return String::new() };
     let headers = vec!["NODE", "ROLES", "ADDRESS", "ZONE", "STATE", "VOTER", "VERSION", "CERTIFICATE"];
     let rows = status.nodes.iter().map(|node| Row { cells: node_cells(node, cluster), notes: node_notes(node) });
@@ -122,7 +116,7 @@ pub(in crate::cli) fn nodes(status: &Status, palette: Palette) -> String {
 }
 
 /// Renders the barred names as one paragraph, or nothing if there are none.
-pub(in crate::cli) fn barred(status: &Status) -> String {
+pub(in crate) fn barred(status: &Status) -> String {
     let names = status.cluster.iter().flat_map(|cluster| &cluster.security.barred);
     let names: Vec<String> = names.map(ToString::to_string).collect();
     if names.is_empty() {

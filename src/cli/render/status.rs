@@ -7,13 +7,8 @@ use super::{
     maintenance::{halted, slow_start, weighed, weight},
     text::{Palette, Tone, age, clean, columns, for_so_long, wrap},
 };
-use crate::{
-    api::status::{
-        ClusterStatus, NodeStatus, ObservationStatus, Pool, PoolCounts, SecurityStatus, ServerStatus, ServiceStatus, Status,
-        VerdictStatus, VipMode, VipStatus, VoteStatus, VrrpState, VrrpStatus,
-    },
-    model::{NodeName, vip::placed},
-};
+use lvs_api::status::{ClusterStatus, NodeStatus, ObservationStatus, Pool, PoolCounts, SecurityStatus, ServerStatus, ServiceStatus, Status, VerdictStatus, VipMode, VipStatus, VoteStatus, VrrpState, VrrpStatus};
+use lvs_model::{NodeName, vip::placed};
 
 const INDENT: usize = 2;
 /// Position of the ZONE column, shown only if some node has a zone.
@@ -26,7 +21,7 @@ const SHOWN_SERVERS: usize = 200;
 /// Maximum dissenting votes listed per server. The JSON output has all of them.
 const SPELT_OUT: usize = 5;
 
-pub(in crate::cli) fn status(status: &Status, with_advice: bool, palette: Palette) -> String {
+pub(in crate) fn status(status: &Status, with_advice: bool, palette: Palette) -> String {
     let mut lines = vec![first_line(status, palette)];
     lines.extend(headline(status, palette));
     section(&mut lines, "NODES", nodes(status, palette), palette);

@@ -1,12 +1,10 @@
 //! Renders the result of a switchover.
 
-use crate::{
-    api::{MovedConnections, MovedGroup},
-    model::NodeName,
-};
+use lvs_api::{MovedConnections, MovedGroup};
+use lvs_model::NodeName;
 
 /// Renders one line per moved group.
-pub(in crate::cli) fn moves(moves: &[MovedGroup]) -> String {
+pub(in crate) fn moves(moves: &[MovedGroup]) -> String {
     moves.iter().map(moved).collect()
 }
 

@@ -1,6 +1,6 @@
 //! Text helpers: colours, clipping, wrapping, ages and dates.
 
-use crate::base::text::characters::is_unsafe;
+use lvs_base::text::characters::is_unsafe;
 use time::OffsetDateTime;
 use unicode_width::UnicodeWidthStr;
 
@@ -20,8 +20,8 @@ pub(super) enum Tone {
 
 /// Whether tones are shown as colours.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(in crate::cli) struct Palette {
-    pub(in crate::cli) colours: bool,
+pub(in crate) struct Palette {
+    pub(in crate) colours: bool,
 }
 
 impl Palette {

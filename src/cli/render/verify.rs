@@ -4,11 +4,11 @@ use super::{
     Palette,
     text::{Tone, clean},
 };
-use crate::verify::{Problem, Verification};
+use lvs_api::verification::{Problem, Verification};
 use std::fmt::Write;
 
 /// Renders each problem with its machine, its fix and the nodes that found it.
-pub(in crate::cli) fn verification(found: &Verification, palette: Palette) -> String {
+pub(in crate) fn verification(found: &Verification, palette: Palette) -> String {
     let mut out = String::new();
     let join = |names: &mut dyn Iterator<Item = String>| names.collect::<Vec<_>>().join(", ");
     for Problem { finding, seen_by } in &found.problems {
@@ -39,7 +39,8 @@ pub(in crate::cli) fn verification(found: &Verification, palette: Palette) -> St
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{rules::fixture::name, verify::Finding};
+    use lvs_model::state::fixture::name;
+    use lvs_api::verification::Finding;
 
     #[test]
     fn problem_shows_fix_and_reporting_nodes() {

@@ -4,7 +4,7 @@
 //! never gets its `server-up`, but its condition ends.
 
 use super::text::headline;
-use crate::model::{Condition, Event, EventKind, NodeName, NotifyTarget, Severity, notify::short_digest};
+use lvs_model::{Condition, Event, EventKind, NodeName, NotifyTarget, Severity, notify::short_digest};
 use serde::{Deserialize, Serialize};
 
 /// The alert of an event without an end, such as a failover, fires for this long.
@@ -111,7 +111,7 @@ pub(super) struct AlertUpdate {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{EventReceiver, Scope};
+    use lvs_model::{EventReceiver, Scope};
     use std::time::Duration;
 
     fn target(kinds: &[&str]) -> NotifyTarget {

@@ -6,10 +6,8 @@ use super::{
     ledger::Ledger,
     status_task::{Delivery, Reporter},
 };
-use crate::{
-    clock::{BootClock, Clock, unix_ms},
-    model::{Condition, NotifyTarget},
-};
+use lvs_base::clock::{BootClock, Clock, unix_ms};
+use lvs_model::{Condition, NotifyTarget};
 use std::time::Duration;
 use tokio::{
     sync::watch,

@@ -1,6 +1,6 @@
 //! Delivery errors, and the condition that reports them.
 
-use crate::model::{Problem, Severity, Subject};
+use lvs_model::{Problem, Severity, Subject};
 use std::time::Duration;
 
 /// A failed attempt. The reason contains no secrets.

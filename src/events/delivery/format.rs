@@ -4,10 +4,7 @@ use super::{
     alert::AlertUpdate,
     text::{clipped, headline},
 };
-use crate::model::{
-    Event,
-    notify::{AlertFormat, Email, EventFormat, short_digest},
-};
+use lvs_model::{Event, notify::{AlertFormat, Email, EventFormat, short_digest}};
 use data_encoding::BASE64;
 use lettre::{
     Message,
@@ -167,10 +164,8 @@ fn without_nulls(mut object: Value) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        events::delivery::alert::Alert,
-        model::{EventKind, notify::SmtpTls},
-    };
+    use crate::delivery::alert::Alert;
+    use lvs_model::{EventKind, notify::SmtpTls};
 
     const NOW: u64 = 1_800_000_000_000;
 

@@ -8,7 +8,7 @@ use super::{
     error::SendError,
     retry::{Pacer, Retry},
 };
-use crate::model::notify::AlertFormat;
+use lvs_model::notify::AlertFormat;
 use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
 /// Alertmanager forgets an alert that is not sent again.
@@ -147,7 +147,7 @@ impl Ledger {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{Event, EventKind};
+    use lvs_model::{Event, EventKind};
 
     fn momentary(subject: &str) -> Alert {
         Alert::of_event("c", &Event::new("1".to_owned(), 0, &"d1".parse().unwrap(), EventKind::VipTaken, subject, ""))

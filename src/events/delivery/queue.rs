@@ -7,7 +7,7 @@ use super::{
     error::SendError,
     retry::{Pacer, Retry},
 };
-use crate::model::Event;
+use lvs_model::Event;
 use std::{
     collections::{BTreeSet, VecDeque},
     time::Duration,
@@ -96,7 +96,7 @@ impl Queue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::EventKind;
+    use lvs_model::EventKind;
 
     /// Events with these subjects, numbered from 1.
     fn queue(gap_s: u64, subjects: &[&str]) -> Queue {

@@ -5,7 +5,7 @@ use super::{
     queue::Queue,
     status_task::{Delivery, Reporter},
 };
-use crate::model::{Event, NotifyTarget};
+use lvs_model::{Event, NotifyTarget};
 use tokio::{
     sync::{
         broadcast::{self, error::RecvError},

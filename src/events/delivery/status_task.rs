@@ -1,10 +1,7 @@
 //! Publishes and logs the delivery state of a receiver.
 
 use super::{alert::Alert, error::SendError};
-use crate::{
-    clock::{BootClock, Clock},
-    repeats::Repeats,
-};
+use lvs_base::{clock::{BootClock, Clock}, repeats::Repeats};
 use tokio::sync::watch;
 
 /// The state of one receiver.

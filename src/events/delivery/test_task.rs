@@ -5,10 +5,8 @@ use super::{
     error::SendError,
     io::sender::{AlertSender, Sender},
 };
-use crate::{
-    clock::{BootClock, Clock, unix_ms},
-    model::{Event, EventKind, NodeName},
-};
+use lvs_base::clock::{BootClock, Clock, unix_ms};
+use lvs_model::{Event, EventKind, NodeName};
 use std::time::Duration;
 use tokio::time::sleep;
 

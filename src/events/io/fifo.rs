@@ -59,7 +59,7 @@ impl Fifo {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::Scratch;
+    use lvs_base::io::scratch::Scratch;
     use std::io::{BufRead, BufReader};
 
     #[tokio::test]

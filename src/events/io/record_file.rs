@@ -1,16 +1,9 @@
 //! Stores a node's event record in two files, one JSON event per line. A restart loses no events; a
 //! power cut loses only the latest.
 
-use crate::{
-    base::{errors::with_sources, io::durable},
-    clock::{BootClock, Clock},
-    events::{
-        EventQuery,
-        record::{HALF_BYTES, Record, Write as Writing},
-    },
-    model::Event,
-    repeats::Repeats,
-};
+use lvs_base::{errors::with_sources, io::durable, clock::{BootClock, Clock}, repeats::Repeats};
+use crate::{EventQuery, record::{HALF_BYTES, Record, Write as Writing}};
+use lvs_model::Event;
 use std::{
     fs::{self, File, OpenOptions},
     io::{self, Write},
@@ -149,7 +142,8 @@ pub fn forget(data_dir: &Path) -> Result<(), durable::FileFault> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{model::EventKind, raft::Scratch};
+    use lvs_model::EventKind;
+    use lvs_base::io::scratch::Scratch;
 
     const ALL: EventQuery = EventQuery { since_unix_ms: 0, most: u32::MAX };
 

@@ -1,9 +1,7 @@
 //! The deadline that all steps of a probe share, and the probe error type.
 
-use crate::{
-    health::hysteresis::Grade,
-    verdict::{Cause, Reason},
-};
+use crate::hysteresis::Grade;
+use lvs_model::verdict::{Cause, Reason};
 use futures_util::FutureExt;
 use std::{
     future::Future,

@@ -5,15 +5,8 @@ use super::{
     tls,
     way::ProbeWay,
 };
-use crate::{
-    health::secrets::masked,
-    model::check::{
-        pattern::{BytePattern, compile},
-        steps::{Step, StepsCheck, Transport},
-        tls::TlsCheck,
-    },
-    verdict::{Cause, Reason},
-};
+use crate::secrets::masked;
+use lvs_model::{check::{pattern::{BytePattern, compile}, steps::{Step, StepsCheck, Transport}, tls::TlsCheck}, verdict::{Cause, Reason}};
 use std::{
     io::{self, ErrorKind},
     net::SocketAddr,

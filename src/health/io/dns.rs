@@ -1,10 +1,8 @@
 //! The DNS check (RFC 1035).
 
 use super::{deadline::ProbeFault, way::ProbeWay};
-use crate::{
-    health::dns_answer::is_same,
-    model::check::{dns::DnsCheck, steps::Transport},
-};
+use crate::dns_answer::is_same;
+use lvs_model::check::{dns::DnsCheck, steps::Transport};
 use domain::{
     base::{
         Message, MessageBuilder, Name, ParsedName, Rtype,

@@ -1,7 +1,7 @@
 //! Watches the files of `file` checks with inotify(7). Anything it misses is picked up at the
 //! check's interval.
 
-use crate::rules::Target;
+use lvs_model::state::Target;
 use rustix::{
     fs::inotify::{self, CreateFlags, ReadFlags, Reader, WatchFlags},
     io::Errno,

@@ -4,17 +4,9 @@ use super::{
     deadline::{ProbeDeadline, ProbeFault},
     way::unable,
 };
-use crate::{
-    base::io::plain_file,
-    health::{
-        hysteresis::Grade,
-        secrets::{self, FileValue},
-    },
-    model::{
-        CheckKind,
-        check::{secret_file::SecretFile, steps::Step},
-    },
-};
+use lvs_base::io::plain_file;
+use crate::{hysteresis::Grade, secrets::{self, FileValue}};
+use lvs_model::{CheckKind, check::{secret_file::SecretFile, steps::Step}};
 use std::{
     io::{self, Read},
     sync::Arc,

@@ -9,8 +9,8 @@ use super::{
     tls,
     way::ProbeWay,
 };
-use crate::model::check::protocol::ProtocolCheck;
-use crate::verdict::Reason;
+use lvs_model::check::protocol::ProtocolCheck;
+use lvs_model::verdict::Reason;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{
     Request, Response,

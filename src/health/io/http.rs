@@ -8,17 +8,8 @@ mod hop;
 mod http1;
 
 use super::{deadline::ProbeFault, tls, way::ProbeWay};
-use crate::{
-    base::build,
-    model::{
-        StatusRange,
-        check::{
-            http::{HttpCheck, HttpRequest, HttpVersion, authority},
-            secret::redacted_path,
-        },
-    },
-    verdict::{Cause, Reason},
-};
+use lvs_base::build_info;
+use lvs_model::{StatusRange, check::{http::{HttpCheck, HttpRequest, HttpVersion, authority}, secret::redacted_path}, verdict::{Cause, Reason}};
 use body::BodyCheck;
 use client::{broken, version_2};
 use hop::Hop;
@@ -36,7 +27,7 @@ use tokio::{
 };
 
 /// The `User-Agent` of probes and webhook requests, by which operators recognise them in logs.
-pub(super) static AGENT: LazyLock<String> = LazyLock::new(|| format!("lvs-agent/{}", build::version()));
+pub(super) static AGENT: LazyLock<String> = LazyLock::new(|| format!("lvs-agent/{}", build_info::version()));
 
 /// Maximum number of redirects followed for one request.
 const MAX_REDIRECTS: usize = 10;

@@ -1,6 +1,6 @@
 //! Checks whether a local process listens on a TCP or UDP address, with one sock_diag(7) lookup.
 
-use crate::model::check::steps::Transport;
+use lvs_model::check::steps::Transport;
 use netlink_packet_core::{NLM_F_REQUEST, NetlinkHeader, NetlinkMessage, NetlinkPayload};
 use netlink_packet_sock_diag::{
     SockDiagMessage,

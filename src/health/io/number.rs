@@ -5,10 +5,8 @@ use super::{
     files, track,
     way::unable,
 };
-use crate::{
-    health::track::Look,
-    model::{FileExpectation, Weight},
-};
+use crate::track::Look;
+use lvs_model::{FileExpectation, Weight};
 use std::path::Path;
 
 /// Reads the file and returns the result summary and the weight, if any.
@@ -34,7 +32,7 @@ fn judged(look: Look, path: &str) -> Result<(String, Option<Weight>), ProbeFault
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::health::hysteresis::Grade;
+    use crate::hysteresis::Grade;
 
     #[test]
     fn number_gives_state_and_weight() {

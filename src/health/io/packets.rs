@@ -1,18 +1,9 @@
 //! Typed messages between two local processes over a `SOCK_SEQPACKET` socket pair (unix(7)).
 
-use crate::link::codec::{self, CodecError};
-use rustix::{
-    io::Errno,
-    net::{
-        AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, recv, send, socketpair,
-        sockopt::{socket_domain, socket_type},
-    },
-};
+use lvs_model::codec::{self, CodecError};
+use rustix::{io::Errno, net::{RecvFlags, SendFlags, recv, send}};
 use serde::{Serialize, de::DeserializeOwned};
-use std::{
-    io,
-    os::fd::{AsFd, OwnedFd},
-};
+use std::{io, os::fd::OwnedFd};
 use tokio::io::unix::AsyncFd;
 
 #[derive(Debug, thiserror::Error)]
@@ -23,19 +14,6 @@ pub enum PacketError {
     /// The packet is malformed or too long. The socket remains usable.
     #[error("invalid packet")]
     Codec(#[from] CodecError),
-}
-
-/// Creates a socket pair with close-on-exec set.
-///
-/// # Errors
-/// `socketpair` failed.
-pub fn pair() -> io::Result<(OwnedFd, OwnedFd)> {
-    Ok(socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?)
-}
-
-/// Returns true if `fd` is a Unix `SOCK_SEQPACKET` socket.
-pub fn is_packet_socket(fd: impl AsFd) -> bool {
-    socket_domain(&fd).ok() == Some(AddressFamily::UNIX) && socket_type(&fd).ok() == Some(SocketType::SEQPACKET)
 }
 
 /// One end of a pair, registered with the current runtime. Other processes may use the same end
@@ -90,6 +68,7 @@ impl Packets {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use lvs_base::io::runner_channel::{is_packet_socket, pair};
 
     #[tokio::test]
     async fn values_arrive_whole_and_close_is_detected() {

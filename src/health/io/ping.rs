@@ -64,10 +64,8 @@ pub fn is_reply(of: IpAddr, packet: &[u8], request: &[u8; BYTES]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        health::{hysteresis::Grade, io::probe::tests::ask},
-        model::CheckKind,
-    };
+    use crate::{hysteresis::Grade, io::probe::tests::ask};
+    use lvs_model::CheckKind;
 
     #[test]
     fn reply_must_match_the_request() {

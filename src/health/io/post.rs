@@ -7,7 +7,7 @@ use super::{
     tls,
     way::ProbeWay,
 };
-use crate::model::{ProbeSource, check::tls::TlsCheck, notify::WebhookUrl};
+use lvs_model::{ProbeSource, check::tls::TlsCheck, notify::WebhookUrl};
 use futures_util::{FutureExt, TryFutureExt};
 use http_body_util::{BodyExt, Full};
 use hyper::{

@@ -7,12 +7,8 @@ use super::{
     tcp,
     way::ProbeWay,
 };
-use crate::{
-    health::{hysteresis::Grade, observer::ProbeResult},
-    model::{Check, CheckKind, Weight, check::file_of},
-    rules::Target,
-    verdict::Reason,
-};
+use crate::{hysteresis::Grade, observer::ProbeResult};
+use lvs_model::{Check, CheckKind, Weight, check::file_of, state::Target, verdict::Reason};
 use std::net::SocketAddr;
 use tokio::time::Instant;
 
@@ -72,7 +68,7 @@ pub(super) mod tests {
     use std::time::Duration;
 
     /// Runs a probe without a script runner.
-    pub(in crate::health) async fn ask(address: SocketAddr, kind: CheckKind, timeout_ms: u64) -> ProbeResult {
+    pub(in crate) async fn ask(address: SocketAddr, kind: CheckKind, timeout_ms: u64) -> ProbeResult {
         let target = Target { service: "web".parse().unwrap(), server: "r1".parse().unwrap() };
         let check = Check { timeout: Duration::from_millis(timeout_ms), ..Check::of(kind) };
         probe(&ScriptRunner::off(), &target, address, &check).await

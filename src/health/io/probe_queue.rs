@@ -1,10 +1,8 @@
 //! Limits the number of concurrent probes and queues the rest.
 
 use super::prober::{ProbedTarget, Prober, probe_for};
-use crate::{
-    base::shared::Shared,
-    health::{assign::Assignment, observer::ProbeResult},
-};
+use lvs_model::shared::Shared;
+use crate::{assign::Assignment, observer::ProbeResult};
 use std::{collections::VecDeque, future::pending, panic::resume_unwind, time::Duration};
 use tokio::{
     task::{JoinError, JoinSet},

@@ -1,18 +1,8 @@
 //! Runs one probe for all targets that share a check, then each target's in-path check.
 
 use super::{probe::probe, script::ScriptRunner};
-use crate::{
-    base::shared::Shared,
-    health::{
-        assign::{Assignment, TargetCheck},
-        hysteresis::Grade,
-        in_path::{InPath, ServerInPath},
-        observer::ProbeResult,
-    },
-    in_path::{Asker, Question, packets::AskedFor},
-    rules::Target,
-    verdict::Reason,
-};
+use lvs_model::{shared::Shared, state::Target, verdict::Reason};
+use crate::{assign::{Assignment, TargetCheck}, hysteresis::Grade, in_path::{InPath, ServerInPath}, observer::ProbeResult, path_probe::{Asker, Question, packets::AskedFor}};
 use futures_util::future::join_all;
 use std::{future::Future, time::Duration};
 

@@ -1,6 +1,8 @@
 //! Finds local processes by name or pidfile, and detects their exit with pidfd_open(2).
 
-use crate::{base::io::plain_file, health::own_processes::ProcessState, model::check::process::ProcessCheck};
+use lvs_base::io::plain_file;
+use crate::own_processes::ProcessState;
+use lvs_model::check::process::ProcessCheck;
 use rustix::{
     io::Errno,
     process::{Pid, PidfdFlags, pidfd_open},

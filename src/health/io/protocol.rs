@@ -6,17 +6,8 @@ use super::{
     files, grpc,
     way::{ProbeWay, unable},
 };
-use crate::{
-    health::recipes::{
-        self, Occasion,
-        conversation::{Conversation, Reaction},
-    },
-    model::check::{
-        protocol::{AppProtocol, ProtocolCheck},
-        tls::TlsCheck,
-    },
-    verdict::Reason,
-};
+use crate::recipes::{self, Occasion, conversation::{Conversation, Reaction}};
+use lvs_model::{check::{protocol::{AppProtocol, ProtocolCheck}, tls::TlsCheck}, verdict::Reason};
 use std::{
     collections::BTreeMap,
     net::SocketAddr,

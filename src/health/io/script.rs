@@ -1,25 +1,12 @@
 //! The worker's client of the script runner. Sends requests and routes each report to the waiting
 //! caller.
 
-use super::{
-    deadline::ProbeFault,
-    packets::{PacketError, Packets, is_packet_socket},
-};
-use crate::{
-    base::io::inherit::{self, NotInherited},
-    health::{
-        hysteresis::Grade,
-        script::{
-            GONE, MAX_REPORT_BYTES, MAX_RUN_BYTES, OFF, RunId, ScriptEnd, ScriptReport, ScriptRun, ScriptSubject, judged,
-            told_weight,
-        },
-        secrets::masked,
-        track::Look,
-    },
-    model::{Event, GroupMove, ScriptName, TrackName, Weight, check::secret::split_argument},
-    rules::Target,
-    tasks::Tasks,
-};
+use lvs_base::io::runner_channel::RUNNER_FD;
+use super::{deadline::ProbeFault, packets::{PacketError, Packets}};
+use lvs_base::io::runner_channel::is_packet_socket;
+use lvs_base::{io::{inherit::{self, NotInherited}, runner_channel::MAX_REPORT_BYTES}, tasks::Tasks};
+use crate::{hysteresis::Grade, script::{GONE, MAX_RUN_BYTES, OFF, RunId, ScriptEnd, ScriptReport, ScriptRun, ScriptSubject, judged, told_weight}, secrets::masked, track::Look};
+use lvs_model::{Event, GroupMove, ScriptName, TrackName, Weight, check::secret::split_argument, state::Target};
 use std::{
     collections::{BTreeSet, HashMap},
     io,
@@ -30,10 +17,6 @@ use std::{
 };
 use tokio::{sync::oneshot, time::timeout};
 use tokio_util::sync::CancellationToken;
-
-/// The environment variable with the worker's descriptor of the runner socket. If it is unset, this
-/// node runs no scripts.
-pub const RUNNER_FD: &str = "LVS_AGENT_RUNNER_FD";
 
 /// The runner kills a script at its timeout and reports at once. A report later than this means
 /// that the runner hangs.
@@ -254,10 +237,10 @@ async fn read_reports(line: Arc<RunnerSocket>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::health::io::packets;
+    use lvs_base::io::runner_channel;
 
     fn runner() -> (ScriptRunner, Packets) {
-        let (worker, runner) = packets::pair().unwrap();
+        let (worker, runner) = runner_channel::pair().unwrap();
         (ScriptRunner::serve(worker, &Tasks::default(), &CancellationToken::new()).unwrap(), Packets::new(runner).unwrap())
     }
 

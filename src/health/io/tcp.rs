@@ -9,10 +9,8 @@ pub(super) async fn probe(way: ProbeWay<'_>) -> Result<String, ProbeFault> {
 
 #[cfg(test)]
 mod tests {
-    use crate::{
-        health::{hysteresis::Grade, io::probe::tests::ask},
-        model::CheckKind,
-    };
+    use crate::{hysteresis::Grade, io::probe::tests::ask};
+    use lvs_model::CheckKind;
     use tokio::net::{TcpListener, TcpSocket};
 
     #[tokio::test]

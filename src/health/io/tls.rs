@@ -9,10 +9,7 @@ use super::{
     files,
     way::{ProbeWay, unable},
 };
-use crate::{
-    model::check::tls::{ClientCertificate, TlsCheck},
-    verdict::{Cause, CertificateEnd},
-};
+use lvs_model::{check::tls::{ClientCertificate, TlsCheck}, verdict::{Cause, CertificateEnd}};
 use ecdsa::{P521Group, P521Key};
 use rustls::{
     AlertDescription, ClientConfig, Error, PeerIncompatible, SignatureScheme,

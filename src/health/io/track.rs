@@ -1,11 +1,9 @@
 //! Polls the subject of a track: a file, an interface, a process or a script.
 
-use crate::{
-    base::io::plain_file,
-    health::{own_processes::ProcessState, track::Look},
-    kernel::io::address::Addresses,
-    model::{FileExpectation, Track, TrackKind, check::process::ProcessCheck},
-};
+use lvs_base::io::plain_file;
+use crate::{own_processes::ProcessState, track::Look};
+use lvs_dataplane::kernel::io::address::Addresses;
+use lvs_model::{FileExpectation, Track, TrackKind, check::process::ProcessCheck};
 use futures_util::FutureExt;
 use std::{
     io::{self, ErrorKind, Read},
@@ -215,6 +213,6 @@ mod tests {
     #[tokio::test]
     async fn script_track_fails_without_a_runner() {
         let found = look(TrackKind::Script { script: "a".parse().unwrap(), args: Vec::new() }).await;
-        assert_eq!(found, Look::Failed(crate::health::script::OFF.to_owned()));
+        assert_eq!(found, Look::Failed(crate::script::OFF.to_owned()));
     }
 }

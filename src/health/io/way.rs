@@ -1,11 +1,9 @@
 //! Opens probe sockets with the check's source address, interface and mark.
 
 use super::deadline::{ProbeDeadline, ProbeFault};
-use crate::{
-    health::hysteresis::Grade,
-    kernel::io::address::{Addresses, MARK},
-    model::{ProbeAddress, ProbeSource},
-};
+use crate::hysteresis::Grade;
+use lvs_dataplane::kernel::io::address::{Addresses, MARK};
+use lvs_model::{ProbeAddress, ProbeSource};
 use socket2::{Domain, Protocol, Socket, Type};
 use std::{
     io::{Error, ErrorKind},

@@ -1,7 +1,7 @@
 //! Drives an observer with scripted probe results and alarms on a fake clock.
 
 use super::*;
-use crate::{model::Check, verdict::Finding};
+use lvs_model::{Check, verdict::Finding};
 use proptest::prelude::*;
 
 fn assignment(interval: Duration) -> Assignment {

@@ -1,7 +1,7 @@
 //! LDAP: a simple bind (RFC 4511 §4.2), anonymous without a user.
 
 use super::conversation::{Conversation, Login, Reaction};
-use crate::model::check::protocol::ProtocolCheck;
+use lvs_model::check::protocol::ProtocolCheck;
 use yasna::Tag;
 
 /// The extended request for TLS (RFC 4511 §4.14.1), as message 1.

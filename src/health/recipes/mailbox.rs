@@ -1,7 +1,7 @@
 //! POP3 (RFC 1939, RFC 2595) and IMAP (RFC 9051).
 
 use super::conversation::{Conversation, Login, Reaction, begins, command, last_line, through_line};
-use crate::model::check::protocol::{AppProtocol, ProtocolCheck};
+use lvs_model::check::protocol::{AppProtocol, ProtocolCheck};
 use std::collections::VecDeque;
 
 pub(super) struct Mailbox<'a> {

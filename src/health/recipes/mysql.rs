@@ -7,7 +7,7 @@ use super::{
     NAME, Occasion,
     conversation::{Conversation, NO_ROW, NO_TLS, Reaction},
 };
-use crate::model::check::protocol::ProtocolCheck;
+use lvs_model::check::protocol::ProtocolCheck;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, SHA256, digest};
 
 /// Packet length and sequence number.
@@ -293,7 +293,8 @@ fn text(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{health::recipes::tests::occasion, model::check::protocol::AppProtocol};
+    use crate::recipes::tests::occasion;
+    use lvs_model::check::protocol::AppProtocol;
     use data_encoding::HEXLOWER;
 
     fn packet(number: u8, content: &[u8]) -> Vec<u8> {

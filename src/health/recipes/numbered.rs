@@ -5,10 +5,7 @@ use super::{
     NAME,
     conversation::{Conversation, Login, Reaction, command, last_line, through_line},
 };
-use crate::model::check::protocol::{
-    AppProtocol::{Ftp, Nntp, Smtp},
-    ProtocolCheck,
-};
+use lvs_model::check::protocol::{AppProtocol::{Ftp, Nntp, Smtp}, ProtocolCheck};
 
 pub(super) struct Numbered<'a> {
     check: &'a ProtocolCheck,

@@ -5,7 +5,7 @@ use super::{
     conversation::{Conversation, NO_ROW, NO_TLS, Reaction},
     scram::{NOT_UNDERSTOOD, Scram},
 };
-use crate::model::check::protocol::ProtocolCheck;
+use lvs_model::check::protocol::ProtocolCheck;
 use data_encoding::HEXLOWER;
 use md5::{Digest, Md5};
 
@@ -175,7 +175,8 @@ fn length(bytes: usize) -> [u8; 4] {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{health::recipes::tests::occasion, model::check::protocol::AppProtocol};
+    use crate::recipes::tests::occasion;
+    use lvs_model::check::protocol::AppProtocol;
 
     #[test]
     fn without_login_it_matches_pg_isready() {

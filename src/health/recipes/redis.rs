@@ -1,7 +1,7 @@
 //! Redis: AUTH and PING. A server that still loads its data responds with an error.
 
 use super::conversation::{Conversation, Reaction, begins, through_line};
-use crate::model::check::protocol::ProtocolCheck;
+use lvs_model::check::protocol::ProtocolCheck;
 
 pub(super) struct Redis<'a> {
     user: Option<&'a str>,

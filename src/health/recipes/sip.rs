@@ -4,7 +4,7 @@ use super::{
     NAME, Occasion,
     conversation::{Conversation, Reaction, begins, last_line, through_line},
 };
-use crate::model::check::{protocol::ProtocolCheck, steps::Transport};
+use lvs_model::check::{protocol::ProtocolCheck, steps::Transport};
 
 const VERSION: &str = "SIP/2.0 ";
 

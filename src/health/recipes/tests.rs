@@ -1,7 +1,7 @@
 //! Tests from transcripts: `>` is sent by the probe, `<` by the server, and `TLS` starts TLS.
 
 use super::{conversation::Reaction, *};
-use crate::model::check::protocol::AppProtocol::{Ftp, Imap, Ldap, Nntp, Pop3, Redis, Sip, Smtp};
+use lvs_model::check::protocol::AppProtocol::{Ftp, Imap, Ldap, Nntp, Pop3, Redis, Sip, Smtp};
 
 pub(super) fn occasion(password: Option<&[u8]>) -> Occasion<'_> {
     Occasion { password, ..Occasion::plain("10.0.0.2:40000".parse().unwrap(), "10.0.0.1:5060".parse().unwrap()) }

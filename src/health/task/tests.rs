@@ -1,12 +1,8 @@
 //! Tests of the health task in virtual time, with three nodes, one server and delayed gossip.
 
 use super::*;
-use crate::{
-    health::{in_path::InPath, io::probe_queue::MAX_PROBES, peer_alarms},
-    in_path::packets::AskedFor,
-    model::{Check, CheckKind, ForwardMethod, NodeName, VipName, Weight},
-    verdict::{Finding, ObserverReport},
-};
+use crate::{in_path::InPath, io::probe_queue::MAX_PROBES, peer_alarms, path_probe::packets::AskedFor};
+use lvs_model::{Check, CheckKind, ForwardMethod, NodeName, VipName, Weight, verdict::{Finding, ObserverReport}};
 use std::{
     net::SocketAddr,
     sync::{
@@ -51,7 +47,7 @@ impl Prober for Server {
     }
 
     /// Responds only on VIPs with port 80.
-    async fn ask_for_vips(&self, (_, asked): &ServerInPath, _: Duration) -> Option<crate::verdict::Reason> {
+    async fn ask_for_vips(&self, (_, asked): &ServerInPath, _: Duration) -> Option<lvs_model::verdict::Reason> {
         asked.vips.iter().any(|vip| matches!(vip, AskedFor::Connection(to) if to.port() != 80)).then(|| "no answer".into())
     }
 }
@@ -287,7 +283,7 @@ impl Prober for OnePort {
         ProbeResult { grade, what: "by its port".into(), weight: None, took: Duration::ZERO }
     }
 
-    async fn ask_for_vips(&self, _: &ServerInPath, _: Duration) -> Option<crate::verdict::Reason> {
+    async fn ask_for_vips(&self, _: &ServerInPath, _: Duration) -> Option<lvs_model::verdict::Reason> {
         None
     }
 }
@@ -328,7 +324,7 @@ impl Prober for SilentButOne {
         ProbeResult { grade: Grade::Failed, what: "timeout".into(), weight: None, took: assignment.check.timeout }
     }
 
-    async fn ask_for_vips(&self, _: &ServerInPath, _: Duration) -> Option<crate::verdict::Reason> {
+    async fn ask_for_vips(&self, _: &ServerInPath, _: Duration) -> Option<lvs_model::verdict::Reason> {
         None
     }
 }
@@ -374,7 +370,7 @@ impl Prober for Chatty {
         ProbeResult { grade: Grade::Passed, what: format!("answer {number}").into(), weight: None, took: Duration::ZERO }
     }
 
-    async fn ask_for_vips(&self, _: &ServerInPath, _: Duration) -> Option<crate::verdict::Reason> {
+    async fn ask_for_vips(&self, _: &ServerInPath, _: Duration) -> Option<lvs_model::verdict::Reason> {
         None
     }
 }

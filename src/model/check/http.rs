@@ -5,7 +5,7 @@ use super::{
     secret_file::SecretFile,
     tls::TlsCheck,
 };
-use crate::model::level::is_default;
+use crate::level::is_default;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt};
 

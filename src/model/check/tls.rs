@@ -1,7 +1,7 @@
 //! TLS settings of a health check.
 
 use super::keys::CheckKeys;
-use crate::model::{duration::DurationText, level::is_default};
+use crate::{duration::DurationText, level::is_default};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 

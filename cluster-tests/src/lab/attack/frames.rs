@@ -10,7 +10,7 @@ use super::stranger::{SERVER_NAME, Stranger};
 use super::streams::conversations;
 use crate::sim::dice::Dice;
 use anyhow::{Result, bail};
-use lvs_agent::link::codec;
+use lvs_model::codec;
 use rustix::net::sockopt::{set_socket_linger, set_tcp_nodelay};
 use std::collections::VecDeque;
 use std::fmt;

@@ -5,7 +5,7 @@
 //! ignores the batches that were interrupted.
 
 use anyhow::{Context, Result, ensure};
-use lvs_agent::clock::{BootClock, Clock};
+use lvs_base::clock::{BootClock, Clock};
 use rustix::net::{
     AddressFamily, MMsgHdr, SendAncillaryBuffer, SendFlags, SocketType, addr::SocketAddrArg, ipproto, sendmmsg, socket,
 };

@@ -6,23 +6,9 @@ use super::{
     pools::Director,
     surroundings::Surroundings,
 };
-use lvs_agent::{
-    clock::{BootInstant, BothClocks},
-    health::{
-        Alarm, Assignment, Assignments, assignments,
-        hysteresis::Grade,
-        lateness::Lateness,
-        observer::{Observer, ObserverEffect, ObserverEvent, ProbeResult},
-        own_vote::{OwnFindings, OwnVote},
-        peer_alarms,
-    },
-    model::{CheckKind, NodeName, Weight},
-    rules::{ClusterState, Target},
-    verdict::{
-        Damping, KnownObservers, Numbering, TargetObservers, Witnesses, most_observers, observers_of_targets, others_suffice,
-        tries_on,
-    },
-};
+use lvs_base::clock::{BootInstant, BothClocks};
+use lvs_health::{Alarm, Assignment, Assignments, assignments, hysteresis::Grade, lateness::Lateness, observer::{Observer, ObserverEffect, ObserverEvent, ProbeResult}, own_vote::{OwnFindings, OwnVote}, peer_alarms};
+use lvs_model::{CheckKind, NodeName, Weight, state::{ClusterState, Target}, verdict::{Damping, KnownObservers, Numbering, TargetObservers, Witnesses, most_observers, observers_of_targets, others_suffice, tries_on}};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,

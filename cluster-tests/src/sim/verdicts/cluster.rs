@@ -10,11 +10,7 @@ use super::{
     surroundings::{Server, Servers, Surroundings},
 };
 use crate::sim::dice::Dice;
-use lvs_agent::{
-    config::cluster,
-    model::{NodeName, PublicKey, Role, Roles},
-    rules::{ClusterState, Command, Joining, RuleSet, Target},
-};
+use lvs_model::{config::cluster, NodeName, PublicKey, Role, Roles, state::{ClusterState, Command, Joining, RuleSet, Target}};
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
 
 const STEP: Millis = 10;

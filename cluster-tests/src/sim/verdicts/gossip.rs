@@ -2,12 +2,7 @@
 
 use super::Millis;
 use crate::sim::dice::Dice;
-use lvs_agent::{
-    health::in_short,
-    model::NodeName,
-    rules::Target,
-    verdict::{FoundUp, Numbering, Numberings, Observation, ObserverReport, ObserverReports},
-};
+use lvs_model::{verdict::{in_short, FoundUp, Numbering, Numberings, Observation, ObserverReport, ObserverReports}, NodeName, state::Target};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,

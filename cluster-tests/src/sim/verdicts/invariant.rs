@@ -15,10 +15,7 @@
 //! disagree during a change, so it may be an intermediate value.
 
 use super::{Cluster, Millis, Violated, Violation, cluster::BEGINNING, liar::Conduct, member::Member, surroundings::Server};
-use lvs_agent::{
-    model::NodeName,
-    rules::{Target, Verdict, VerdictChange},
-};
+use lvs_model::{NodeName, state::{Target, Verdict, VerdictChange}};
 use std::collections::BTreeMap;
 
 /// Maximum age of a result: a full run of probes, some of them lost, plus gossip delay.

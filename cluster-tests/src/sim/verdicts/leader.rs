@@ -1,17 +1,9 @@
 //! The leader's verdict task on top of a simulated Raft. Disabled rules take effect here.
 
 use super::{Cluster, Millis, gossip::Words, liar::Conduct, member::Member, pools::all_in_place};
-use lvs_agent::{
-    base::shared::Shared,
-    clock::BootInstant,
-    model::NodeName,
-    reconcile::short_pools,
-    rules::{Command, Target, VerdictChange},
-    verdict::{
-        Ballot, ChosenObservers, Finding, KnownObservers, LostObservers, ObserverReports, TargetObservers, ToldWeights,
-        Witnesses, asked_if_checked, ballots, observers_of_targets, told_weights, verdict_changes,
-    },
-};
+use lvs_model::{shared::Shared, NodeName, state::{Command, Target, VerdictChange}, verdict::{Ballot, ChosenObservers, Finding, KnownObservers, LostObservers, ObserverReports, TargetObservers, ToldWeights, Witnesses, asked_if_checked, ballots, observers_of_targets, told_weights, verdict_changes}};
+use lvs_base::clock::BootInstant;
+use lvs_dataplane::reconcile::short_pools;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,

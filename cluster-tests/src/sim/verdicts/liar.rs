@@ -1,11 +1,7 @@
 //! Observer behaviours, including lies.
 
 use super::{Millis, gossip::Observations, surroundings::Surroundings};
-use lvs_agent::{
-    model::{NodeName, RealServer, Service, Weight},
-    rules::{ClusterState, Target},
-    verdict::{Finding, Observation, asked_if_checked, stable_hash},
-};
+use lvs_model::{NodeName, RealServer, Service, Weight, state::{ClusterState, Target}, verdict::{Finding, Observation, asked_if_checked, stable_hash}};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Conduct {

@@ -7,11 +7,8 @@ use super::{
     liar::Conduct,
     surroundings::Surroundings,
 };
-use lvs_agent::{
-    clock::{BootInstant, BothClocks},
-    model::NodeName,
-    rules::ClusterState,
-};
+use lvs_base::clock::{BootInstant, BothClocks};
+use lvs_model::{NodeName, state::ClusterState};
 use std::{sync::Arc, time::Duration};
 
 /// Per mille of a lagging member's turns that start a stall.

@@ -17,7 +17,7 @@ mod surroundings;
 
 pub use cluster::Cluster;
 
-use lvs_agent::rules::Target;
+use lvs_model::state::Target;
 
 /// Simulator time in milliseconds.
 pub type Millis = u64;

@@ -4,14 +4,9 @@
 //! change.
 
 use super::{Cluster, Millis, Violation, member::Member};
-use lvs_agent::{
-    clock::BootInstant,
-    kernel::{IpvsService, KernelState},
-    model::{NodeName, Service},
-    reconcile::{KnownServices, ReconcileInputs, SlowStart, VipsReady},
-    rules::ClusterState,
-    verdict::{Leaderless, Witnesses, heard_verdicts, observers_of_targets},
-};
+use lvs_base::clock::BootInstant;
+use lvs_dataplane::{kernel::{IpvsService, KernelState}, reconcile::{KnownServices, ReconcileInputs, SlowStart, VipsReady}};
+use lvs_model::{NodeName, Service, state::ClusterState, verdict::{Leaderless, Witnesses, heard_verdicts, observers_of_targets}};
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,

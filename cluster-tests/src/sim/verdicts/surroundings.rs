@@ -3,7 +3,7 @@
 
 use super::Millis;
 use crate::sim::dice::Dice;
-use lvs_agent::rules::ClusterState;
+use lvs_model::state::ClusterState;
 use std::{collections::BTreeMap, net::SocketAddr, ops::RangeInclusive, sync::Arc};
 
 #[derive(Debug)]

@@ -1,15 +1,8 @@
 //! Handles an existing agent.toml: decides whether to replace it, backs it up and replaces it.
 
-use crate::{
-    base::{errors::with_sources, io::durable, text::decode},
-    cli::{CommandFailure, Exit},
-    config::{
-        AgentConfig, LoadError,
-        agent_file::{AgentFile, FileOrigin, TEMPLATE, keys},
-        io::read_agent,
-        load_agent,
-    },
-};
+use lvs_base::{errors::with_sources, io::durable, text::decode};
+use crate::{CommandFailure, Exit};
+use lvs_model::config::{AgentConfig, LoadError, agent_file::{AgentFile, FileOrigin, TEMPLATE, keys}, io::read_agent, load_agent};
 use std::{
     fs,
     io::ErrorKind,

@@ -1,10 +1,8 @@
 //! Loads the kernel modules that a node needs, now and at every boot through modules-load.d(5). The
 //! agent itself is not allowed to load modules.
 
-use crate::{
-    base::{errors::with_sources, io::durable},
-    model::{Role, Roles},
-};
+use lvs_base::{errors::with_sources, io::durable};
+use lvs_model::{Role, Roles};
 use std::{
     path::Path,
     process::{Command, Stdio},

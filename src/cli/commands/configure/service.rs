@@ -1,11 +1,9 @@
 //! Enables and starts lvs-agent.service, then waits for the agent to respond.
 
 use super::super::systemctl::{self, UNIT, property};
-use crate::{
-    api::{Client, ClientError},
-    base::errors::with_sources,
-    cli::{CommandFailure, Exit, render::ServiceOutcome, terminal::Progress},
-};
+use lvs_api::{Client, ClientError};
+use lvs_base::errors::with_sources;
+use crate::{CommandFailure, Exit, render::ServiceOutcome, terminal::Progress};
 use std::{path::Path, time::Duration};
 use tokio::time::{Instant, sleep};
 

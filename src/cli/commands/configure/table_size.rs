@@ -1,12 +1,7 @@
 //! Sizes a director's IPVS connection table through modprobe.d(5), before the module is loaded.
 
-use crate::{
-    base::{errors::with_sources, io::durable},
-    kernel::{
-        io::table_size,
-        table_size::{LoadedTable, MODPROBE_FILE, PARAMETER},
-    },
-};
+use lvs_base::{errors::with_sources, io::durable};
+use lvs_dataplane::kernel::{io::table_size, table_size::{LoadedTable, MODPROBE_FILE, PARAMETER}};
 use std::{fs, path::Path};
 
 /// Writes the setting unless there is one. Returns a warning if it does not take effect now.

@@ -1,13 +1,10 @@
 //! Tests of how `configure` handles agent.toml, without systemd.
 
 use super::*;
-use crate::{
-    api::fake::SocketDir,
-    cli::CliCommand,
-    config::{agent_file::TEMPLATE, load_agent},
-    link::io::files,
-    model::{NodeId, TimingProfile},
-};
+use lvs_api::fake::SocketDir;
+use crate::CliCommand;
+use lvs_model::{config::{agent_file::TEMPLATE, load_agent}, NodeId, TimingProfile};
+use lvs_transport::io::files;
 use clap::Parser;
 use std::{fs, os::unix::fs::PermissionsExt};
 
@@ -134,7 +131,7 @@ async fn member_keeps_its_name_and_is_warned_of_changes() {
     assert_eq!(member(how, &moved, Some(&former), &mut warnings), Ok(Some("0123456789abcdef".to_owned())));
     assert_eq!(warnings, ["at its next start, d1 will notify cluster 0123456789abcdef of its move from 192.0.2.11 to 192.0.2.12"]);
     let other = AgentConfig {
-        roles: "witness".parse::<Role>().map(|role| crate::model::Roles::new([role]).unwrap()).unwrap(),
+        roles: "witness".parse::<Role>().map(|role| lvs_model::Roles::new([role]).unwrap()).unwrap(),
         ..former.clone()
     };
     warnings.clear();

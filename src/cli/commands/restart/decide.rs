@@ -1,13 +1,8 @@
 //! Pure decisions for `restart`: whether it is safe, and when the node is ready again.
 
-use crate::{
-    api::{
-        Status, Version,
-        status::{ClusterStatus, NodeStatus, VipStatus},
-    },
-    base::build,
-    model::{NodeName, Role},
-};
+use lvs_api::{Status, Version, status::{ClusterStatus, NodeStatus, VipStatus}};
+use lvs_base::build_info;
+use lvs_model::{NodeName, Role};
 use std::time::Duration;
 
 /// Another node that is unhealthy may be restarting, so wait this long for it even if it is not
@@ -179,7 +174,7 @@ pub(super) fn not_back(before: &Status, now: &Status, waited: Duration) -> Optio
 
 /// Explains how to roll back when the new worker does not become ready.
 pub(super) fn how_to_go_back(agent: &Version, last: &str, seconds: u32) -> String {
-    let (this, former) = (build::version(), &agent.version);
+    let (this, former) = (build_info::version(), &agent.version);
     format!(
         "the new worker (lvs-agent {this}) was not ready within {seconds} s: {last}. The guard still runs {former}. It keeps its VIPs for 10 s without a working worker, then other directors take over. See `journalctl -u lvs-agent`. To roll back, reinstall {former}; the guard starts it automatically"
     )

@@ -1,7 +1,7 @@
 //! Checks whether systemd manages this node's guard, and restarts it.
 
 use super::super::systemctl::{self, UNIT};
-use crate::guard;
+use lvs_vip::guard;
 use std::{path::Path, time::Duration};
 
 /// Timeout for `systemctl show`.

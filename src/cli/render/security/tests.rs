@@ -1,11 +1,9 @@
 //! Snapshot and width tests for tokens, members and identities.
 
 use super::*;
-use crate::{
-    api::{JoinAnswer, status::sample},
-    cli::render::text::columns,
-    model::{Fingerprint, TokenId},
-};
+use lvs_api::{JoinAnswer, status::sample};
+use crate::render::text::columns;
+use lvs_model::{Fingerprint, TokenId};
 
 const PLAIN: Palette = Palette { colours: false };
 

@@ -1,7 +1,7 @@
 //! Snapshot and width tests for `status`.
 
 use super::*;
-use crate::api::status::sample;
+use lvs_api::status::sample;
 
 const PLAIN: Palette = Palette { colours: false };
 
@@ -26,8 +26,8 @@ fn zones_and_a_rotation_are_shown_where_there_are_any() {
         node.zone = Some(zone.parse().unwrap());
     }
     let security = &mut sample.cluster.as_mut().unwrap().security;
-    security.other_keys = vec![crate::model::KeyId(2)];
-    security.other_authorities = vec![crate::model::Fingerprint([0xb2; 32])];
+    security.other_keys = vec![lvs_model::KeyId(2)];
+    security.other_authorities = vec![lvs_model::Fingerprint([0xb2; 32])];
     security.rotating = Some("gossip key k2 is being distributed".to_owned());
     sample.services.clear();
     sample.vips.clear();
@@ -55,18 +55,18 @@ fn status_outside_a_cluster_gives_the_next_step() {
     let text = status(&Status::outside("d9".parse().unwrap()), true, PLAIN);
     let expected = format!(
         "UNKNOWN: not in a cluster\nno cluster, as seen by d9, lvs-agent {}\n\nPROBLEMS\n  warning: not in a cluster: run `lvs-agent init`, or `lvs-agent join SEED --token TOKEN`\n",
-        crate::base::build::version()
+        lvs_base::build_info::version()
     );
     assert_eq!(text, expected);
 }
 
 #[test]
 fn failed_start_differs_from_no_cluster() {
-    let why = crate::api::AdminError::NotStarted("set `node = \"d1\"` in agent.toml".to_owned());
+    let why = lvs_api::AdminError::NotStarted("set `node = \"d1\"` in agent.toml".to_owned());
     let text = status(&Status::without_member("d9".parse().unwrap(), &why), true, PLAIN);
     let expected = format!(
         "UNKNOWN: this node has not started: set `node = \"d1\"` in agent.toml\nNOT STARTED, as seen by d9, lvs-agent {}\n\nPROBLEMS\n  critical: this node has not started: set `node = \"d1\"` in agent.toml: the agent keeps retrying;\n    see `journalctl -u lvs-agent`\n",
-        crate::base::build::version()
+        lvs_base::build_info::version()
     );
     assert_eq!(text, expected);
 }

@@ -1,6 +1,7 @@
 //! Connects to the first working address of a host name.
 
-use crate::{events::delivery::error::SendError, health::io::post::Deadline};
+use crate::delivery::error::SendError;
+use lvs_health::io::post::Deadline;
 use std::{net::SocketAddr, time::Duration};
 use tokio::{
     net::lookup_host,

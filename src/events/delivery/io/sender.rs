@@ -1,14 +1,9 @@
 //! Picks the transport and the format for a receiver.
 
 use super::{smtp::Mailer, webhook::WebhookClient};
-use crate::{
-    events::delivery::{alert::AlertUpdate, error::SendError, format},
-    health::io::script::ScriptRunner,
-    model::{
-        Event, EventReceiver, ScriptName,
-        notify::{AlertFormat, EventFormat, WebhookFormat},
-    },
-};
+use crate::delivery::{alert::AlertUpdate, error::SendError, format};
+use lvs_health::io::script::ScriptRunner;
+use lvs_model::{Event, EventReceiver, ScriptName, notify::{AlertFormat, EventFormat, WebhookFormat}};
 use std::{net::IpAddr, time::Duration};
 
 /// The client for one receiver.
@@ -45,14 +40,14 @@ pub enum EventSender {
 
 impl EventSender {
     /// The minimum pause between messages.
-    pub(in crate::events::delivery) fn gap(&self) -> Duration {
+    pub(in crate::delivery) fn gap(&self) -> Duration {
         match self {
             Self::Webhook(_, format) => format::gap(*format),
             Self::Script(..) | Self::Email(_) => Duration::ZERO,
         }
     }
 
-    pub(in crate::events::delivery) async fn send(&mut self, event: &Event, timeout: Duration) -> Result<(), SendError> {
+    pub(in crate::delivery) async fn send(&mut self, event: &Event, timeout: Duration) -> Result<(), SendError> {
         match self {
             Self::Script(runner, script) => runner.tell(script, event, timeout).await.map_err(SendError::temporary),
             Self::Webhook(client, format) => client.post(timeout, |secret, now| format::event(*format, event, secret, now)).await,
@@ -64,11 +59,11 @@ impl EventSender {
 /// Fires and resolves alerts.
 pub struct AlertSender {
     client: WebhookClient,
-    pub(in crate::events::delivery) format: AlertFormat,
+    pub(in crate::delivery) format: AlertFormat,
 }
 
 impl AlertSender {
-    pub(in crate::events::delivery) async fn send(
+    pub(in crate::delivery) async fn send(
         &mut self,
         updates: &[AlertUpdate],
         timeout: Duration,

@@ -1,14 +1,9 @@
 //! Sends mail through one SMTP server.
 
 use super::dialer::Dialer;
-use crate::{
-    events::delivery::{credentials, error::SendError, format, queue::CAPACITY, redact::Secrets},
-    health::io::post::{Deadline, read_file},
-    model::{
-        Event,
-        notify::{Email, SmtpTls},
-    },
-};
+use crate::delivery::{credentials, error::SendError, format, queue::CAPACITY, redact::Secrets};
+use lvs_health::io::post::{Deadline, read_file};
+use lvs_model::{Event, notify::{Email, SmtpTls}};
 use lettre::{
     Address,
     transport::smtp::{

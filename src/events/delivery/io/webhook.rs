@@ -1,18 +1,10 @@
 //! Posts to one webhook. Its files are read for every request, so they can be replaced at any time.
 
 use super::dialer::Dialer;
-use crate::{
-    clock::{BootClock, Clock, unix_ms},
-    events::delivery::{
-        credentials,
-        error::SendError,
-        format::Payload,
-        redact::Secrets,
-        reply::{Outcome, judge},
-    },
-    health::io::post::{Connection, Deadline, read_file},
-    model::notify::Webhook,
-};
+use lvs_base::clock::{BootClock, Clock, unix_ms};
+use crate::delivery::{credentials, error::SendError, format::Payload, redact::Secrets, reply::{Outcome, judge}};
+use lvs_health::io::post::{Connection, Deadline, read_file};
+use lvs_model::notify::Webhook;
 use hyper::HeaderMap;
 use std::time::Duration;
 use zeroize::Zeroizing;

@@ -1,21 +1,8 @@
 //! Tests against recorded responses of real servers, and against misbehaving servers.
 
 use super::{Dialogue, Line, MAX_ANSWER_BYTES};
-use crate::{
-    health::{
-        hysteresis::Grade::{self, Failed, Passed},
-        io::{deadline::ProbeDeadline, probe::tests::ask, way::ProbeWay},
-    },
-    model::{
-        CheckKind, ProbeSource,
-        check::{
-            http::HttpRequest,
-            protocol::{AppProtocol, ProtocolCheck},
-            steps::{Step, StepsCheck, Transport},
-            tls::TlsCheck,
-        },
-    },
-};
+use crate::{hysteresis::Grade::{self, Failed, Passed}, io::{deadline::ProbeDeadline, probe::tests::ask, way::ProbeWay}};
+use lvs_model::{CheckKind, ProbeSource, check::{http::HttpRequest, protocol::{AppProtocol, ProtocolCheck}, steps::{Step, StepsCheck, Transport}, tls::TlsCheck}};
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, join, repeat, sink},

@@ -1,15 +1,7 @@
 //! Tests against a minimal name server, over UDP and TCP.
 
-use crate::{
-    health::{
-        hysteresis::Grade::{self, Failed, Passed},
-        io::probe::tests::ask,
-    },
-    model::{
-        CheckKind,
-        check::{dns::DnsCheck, steps::Transport},
-    },
-};
+use crate::{hysteresis::Grade::{self, Failed, Passed}, io::probe::tests::ask};
+use lvs_model::{CheckKind, check::{dns::DnsCheck, steps::Transport}};
 use std::net::SocketAddr;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},

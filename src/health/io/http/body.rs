@@ -1,7 +1,7 @@
 //! Matches a response body against a check. Compressed bodies are not decompressed.
 
 use super::super::deadline::ProbeFault;
-use crate::model::check::{http::HttpRequest, pattern::compile};
+use lvs_model::check::{http::HttpRequest, pattern::compile};
 use data_encoding::HEXLOWER;
 use md5::{Digest, Md5};
 use ring::digest::{Context, SHA256};

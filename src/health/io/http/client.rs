@@ -25,7 +25,7 @@ const MAX_WINDOW_BYTES: u32 = 64 << 10;
 pub(super) const CUT_SHORT: &str = "connection closed before the end of the response";
 
 /// Sends a request over HTTP/2 with prior knowledge.
-pub(in crate::health::io) async fn version_2<S, B, T, J>(
+pub(in crate::io) async fn version_2<S, B, T, J>(
     way: ProbeWay<'_>,
     stream: S,
     request: Request<B>,
@@ -88,7 +88,7 @@ async fn driven<T>(
 }
 
 /// Converts a hyper error into a probe error.
-pub(in crate::health::io) fn broken(error: &hyper::Error) -> ProbeFault {
+pub(in crate::io) fn broken(error: &hyper::Error) -> ProbeFault {
     let system = error.source().and_then(|source| source.downcast_ref::<std::io::Error>());
     let cut = error.is_incomplete_message() || system.is_some_and(|error| error.kind() == std::io::ErrorKind::UnexpectedEof);
     match (system, error.source()) {

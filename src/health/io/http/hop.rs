@@ -3,11 +3,7 @@
 //! A probe judges one server, so every hop goes to that server's address. Another host name is
 //! another virtual host there, and gets no credentials.
 
-use crate::model::check::{
-    http::{HttpCheck, HttpRequest, authority},
-    secret::is_public_header,
-    tls::TlsCheck,
-};
+use lvs_model::check::{http::{HttpCheck, HttpRequest, authority}, secret::is_public_header, tls::TlsCheck};
 use std::{
     borrow::Cow,
     net::{IpAddr, SocketAddr},

@@ -13,7 +13,8 @@ use super::{
     hop::Hop,
     outcome,
 };
-use crate::{health::secrets::masked, model::check::http::HttpVersion};
+use crate::secrets::masked;
+use lvs_model::check::http::HttpVersion;
 use std::io::{self, ErrorKind};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 

@@ -2,10 +2,8 @@
 
 mod wanted;
 
-use crate::{
-    health::{hysteresis::Grade, io::probe::tests},
-    model::{CheckKind, StatusRange, check::http::HttpRequest},
-};
+use crate::{hysteresis::Grade, io::probe::tests};
+use lvs_model::{CheckKind, StatusRange, check::http::HttpRequest};
 use std::net::SocketAddr;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},

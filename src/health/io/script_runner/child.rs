@@ -2,7 +2,7 @@
 //! first line and kills its process group.
 
 use super::{account::Account, descendants::kill_tree};
-use crate::health::script::{FirstLine, ScriptEnd, ScriptRun};
+use crate::script::{FirstLine, ScriptEnd, ScriptRun};
 use rustix::{
     fs::{Mode, OFlags, open},
     process::{Pid, PidfdFlags, Signal, kill_process_group, pidfd_open},

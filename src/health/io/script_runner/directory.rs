@@ -4,7 +4,7 @@
 //! check and the exec.
 
 use super::account::Account;
-use crate::model::ScriptName;
+use lvs_model::ScriptName;
 use rustix::{
     fs::{CWD, FileType, Mode, OFlags, Stat, fstat, openat},
     io::Errno,

@@ -12,16 +12,9 @@ mod slots;
 #[cfg(test)]
 mod tests;
 
-use crate::{
-    base::errors::with_sources,
-    base::io::memory,
-    base::io::privilege::{PrivilegeError, SCRIPT_RUNNER, give_up, missing, take_back_limits},
-    config::ScriptsConfig,
-    health::{
-        io::packets::{PacketError, Packets, is_packet_socket},
-        script::{MAX_REPORT_BYTES, MAX_RUN_BYTES, RunnerReady, ScriptEnd, ScriptReport, ScriptRun, ScriptSubject},
-    },
-};
+use lvs_base::{errors::with_sources, io::{memory, privilege::{PrivilegeError, SCRIPT_RUNNER, give_up, missing, take_back_limits}, runner_channel::{is_packet_socket, MAX_REPORT_BYTES, RunnerReady}}};
+use lvs_model::config::ScriptsConfig;
+use crate::{io::packets::{PacketError, Packets}, script::{MAX_RUN_BYTES, ScriptEnd, ScriptReport, ScriptRun, ScriptSubject}};
 use account::{Account, AccountError};
 use child::Script;
 use directory::ScriptDirectory;

@@ -1,9 +1,7 @@
 //! Limits concurrent scripts, so that one service's scripts cannot starve another's.
 
-use crate::{
-    health::script::ScriptSubject,
-    model::{ServiceName, TrackName},
-};
+use crate::script::ScriptSubject;
+use lvs_model::{ServiceName, TrackName};
 use std::collections::BTreeMap;
 
 pub(super) const MAX_OF_OWNER: usize = 64;

@@ -1,14 +1,13 @@
 //! Runs real scripts as an unprivileged user. Switching users needs root, so these tests print a
 //! notice and skip otherwise.
 
+use lvs_base::io::runner_channel;
 use super::{
     directory::tests::{Scratch, checker},
     *,
 };
-use crate::{
-    health::{io::packets, script::RunId},
-    model::{GroupMove, MoveState, MoveSubject},
-};
+use crate::script::RunId;
+use lvs_model::{GroupMove, MoveState, MoveSubject};
 use std::{collections::BTreeMap, fs, path::Path};
 use tokio::{
     task::JoinHandle,
@@ -31,7 +30,7 @@ fn bench(scripts: &[(&str, &str)]) -> Option<Bench> {
     }
     let scratch = Scratch::new();
     scripts.iter().for_each(|(name, text)| scratch.write(name, &format!("#!/bin/sh\n{text}\n")));
-    let (worker, runner) = packets::pair().unwrap();
+    let (worker, runner) = runner_channel::pair().unwrap();
     let runner = tokio::spawn(serve(runner, checker(), scratch.directory()));
     Some(Bench { scratch, worker: Packets::new(worker).unwrap(), runner, life: 1, orders: 0 })
 }

@@ -1,19 +1,7 @@
 //! End-to-end HTTPS probes against servers with a private CA.
 
-use crate::{
-    health::{
-        hysteresis::Grade::{self, Failed, Passed, Unable},
-        io::probe::tests::ask,
-    },
-    model::{
-        CheckKind,
-        check::{
-            http::{HttpCheck, HttpRequest},
-            steps::{StepsCheck, Transport},
-            tls::{ClientCertificate, TlsCheck},
-        },
-    },
-};
+use crate::{hysteresis::Grade::{self, Failed, Passed, Unable}, io::probe::tests::ask};
+use lvs_model::{CheckKind, check::{http::{HttpCheck, HttpRequest}, steps::{StepsCheck, Transport}, tls::{ClientCertificate, TlsCheck}}};
 use rcgen::{BasicConstraints, Certificate, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use rustls::{RootCertStore, ServerConfig, crypto::ring, pki_types::PrivatePkcs8KeyDer, server::WebPkiClientVerifier};
 use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};

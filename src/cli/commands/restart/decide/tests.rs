@@ -1,10 +1,7 @@
 //! Tests of restart safety, version compatibility and readiness.
 
 use super::*;
-use crate::api::{
-    Formats,
-    status::{MissingVip, sample},
-};
+use lvs_api::{Formats, status::{MissingVip, sample}};
 
 /// A healthy cluster as seen by d1, which holds the VIP. d2 could take over.
 fn well() -> Status {
@@ -124,14 +121,14 @@ fn incompatible_versions_are_refused() {
     let other = |formats| Version { version: "0.0.9".to_owned(), formats, pid: Some(7), ..Version::this() };
     let apart = other(Some(Formats { peers: formats.peers + 1, ..formats.clone() }));
     let why = may_mix(&this, &apart, &status).unwrap_err();
-    for words in [build::version(), "0.0.9", "connections between nodes", "Stop the agents on all nodes", "--force"] {
+    for words in [build_info::version(), "0.0.9", "connections between nodes", "Stop the agents on all nodes", "--force"] {
         assert!(why.contains(words), "{words} is not in {why}");
     }
     assert!(may_mix(&this, &other(None), &status).unwrap_err().contains("does not report its protocol versions"));
     let mut alone = well();
     alone.nodes.truncate(1);
     assert_eq!(may_mix(&this, &apart, &alone), Ok(()), "a single node has no peers");
-    let at = |level| Version::running_at(Some(crate::model::Level(level)));
+    let at = |level| Version::running_at(Some(lvs_model::Level(level)));
     assert_eq!(may_mix(&this, &at(this.max_level.0), &status), Ok(()));
     assert!(may_mix(&this, &at(this.max_level.0 + 1), &alone).unwrap_err().contains("the upgrade was finished"));
     // The guard channel is local to one node.

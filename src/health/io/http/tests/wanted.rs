@@ -1,19 +1,8 @@
 //! Tests of body checks, request options, HTTP/2 and gRPC.
 
 use super::serve;
-use crate::{
-    health::{
-        hysteresis::Grade::{self, Failed, Passed},
-        io::probe::tests::ask,
-    },
-    model::{
-        CheckKind,
-        check::{
-            http::{HttpCheck, HttpRequest, HttpVersion},
-            protocol::{AppProtocol, ProtocolCheck},
-        },
-    },
-};
+use crate::{hysteresis::Grade::{self, Failed, Passed}, io::probe::tests::ask};
+use lvs_model::{CheckKind, check::{http::{HttpCheck, HttpRequest, HttpVersion}, protocol::{AppProtocol, ProtocolCheck}}};
 use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::{
     Request, Response,

@@ -1,0 +1,109 @@
+//! Fuzz targets for `lvs-fuzz`: every parser that reads from the network or the disk. They are not
+//! part of the agent.
+
+mod gossip_task;
+mod guard;
+mod health;
+mod kernel;
+mod link;
+mod raft;
+mod sample;
+mod text;
+mod tls;
+mod vrrp;
+
+use lvs_model::codec;
+use serde::{Serialize, de::DeserializeOwned};
+
+/// A parser's result. A violated invariant panics instead.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Outcome {
+    Taken,
+    /// With a one-line reason.
+    Refused(String),
+}
+
+impl<T, E: std::error::Error + 'static> From<Result<T, E>> for Outcome {
+    fn from(result: Result<T, E>) -> Self {
+        match result {
+            Ok(_) => Outcome::Taken,
+            Err(error) => Outcome::Refused(lvs_base::errors::with_sources(&error)),
+        }
+    }
+}
+
+pub type Parse = dyn Fn(&[u8]) -> Outcome;
+
+/// One parser to fuzz.
+pub struct Target {
+    /// The name on the command line, as `area-format`.
+    pub name: &'static str,
+    /// Valid inputs, produced by the matching encoder.
+    pub seeds: Vec<Vec<u8>>,
+    pub parse: Box<Parse>,
+    /// The longest input that can reach the parser in production.
+    pub max_bytes: usize,
+    /// The peak memory allowed: bytes per input byte, plus a constant.
+    pub memory: (usize, usize),
+}
+
+impl Target {
+    fn new(name: &'static str, seeds: Vec<Vec<u8>>, max_bytes: usize, parse: impl Fn(&[u8]) -> Outcome + 'static) -> Self {
+        // The codec lets length fields claim 16 times a short message's limit. Double that, since
+        // the value is decoded twice.
+        Self { name, seeds, parse: Box::new(parse), max_bytes, memory: (200, 4 << 20) }
+    }
+}
+
+pub fn targets() -> Vec<Target> {
+    [
+        link::targets(),
+        gossip_task::targets(),
+        guard::targets(),
+        health::targets(),
+        raft::targets(),
+        kernel::targets(),
+        text::targets(),
+        tls::targets(),
+        vrrp::targets(),
+    ]
+    .into_iter()
+    .flatten()
+    .collect()
+}
+
+/// Decodes a value with the project's codec, and checks that it round-trips.
+fn coded<T: Serialize + DeserializeOwned>(bytes: &[u8], limit: usize) -> Outcome {
+    let value = match codec::decode::<T>(bytes, limit) {
+        Ok(value) => value,
+        Err(error) => return Err::<(), _>(error).into(),
+    };
+    let written = codec::encode(&value, usize::MAX).expect("a decoded value can be encoded");
+    let again = codec::decode::<T>(&written, usize::MAX).expect("an encoded value can be decoded");
+    assert_eq!(codec::encode(&again, usize::MAX).expect("it was encoded before"), written, "the round trip changed the value");
+    Outcome::Taken
+}
+
+fn encoded(value: &impl Serialize) -> Vec<u8> {
+    codec::encode(value, usize::MAX).expect("samples can be encoded")
+}
+
+fn refused(why: &str) -> Outcome {
+    Outcome::Refused(why.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_seed_is_accepted() {
+        for target in targets() {
+            assert!(!target.seeds.is_empty(), "{} has no seeds", target.name);
+            for (at, seed) in target.seeds.iter().enumerate() {
+                assert!(seed.len() <= target.max_bytes, "{} seed {at}", target.name);
+                assert_eq!((target.parse)(seed), Outcome::Taken, "{} seed {at}", target.name);
+            }
+        }
+    }
+}

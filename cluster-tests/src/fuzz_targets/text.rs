@@ -1,0 +1,250 @@
+//! Fuzz targets for text: configuration files, API bodies, gossip entries, tokens, names and keys.
+
+use super::{Outcome, Target, refused, sample};
+use lvs_api::{MAX_ANSWER_BYTES, MAX_REQUEST_BYTES, Status};
+use lvs_model::{config::{AgentConfig, Problems, cluster::{self, MAX_FILE_BYTES}}, Access, Fingerprint, Fitness, Holding, IpPrefix, KeyId, Lan, LessFit, Mac, NeighbourReport, NodeId, NodeName, NodeNetwork, PublicKey, verdict::{BLOCK_BITS, Finding, FoundUp, Observation}};
+use lvs_cluster::gossip::{Facts, KeyInventory, NodeState, NodeView, keys::{self, MAX_VALUE_BYTES}, node_state::{self, Origin}};
+use lvs_transport::{node_key::NodeKey, token::JoinToken};
+use serde::{Serialize, de::DeserializeOwned};
+use std::collections::BTreeMap;
+
+pub fn targets() -> Vec<Target> {
+    let mut targets = bodies();
+    let mut cluster_file = Target::new("config-cluster-file", vec![sample::CLUSTER_FILE.into()], MAX_FILE_BYTES, cluster_file);
+    // Every problem is reported with its source line.
+    cluster_file.memory = (2000, 4 << 20);
+    let mut agent_file = Target::new("config-agent-file", vec![sample::AGENT_FILE.into()], 1 << 20, |bytes| {
+        text(bytes, |text| problems(AgentConfig::parse("agent.toml", text, "d1").map(drop)))
+    });
+    agent_file.memory = (2000, 4 << 20);
+    targets.extend([
+        cluster_file,
+        agent_file,
+        Target::new("gossip-word", vec![word()], 1 << 20, read_word),
+        signature(),
+        Target::new("link-token", vec![JoinToken::make(Fingerprint([9; 32])).text().as_bytes().to_vec()], 1 << 10, |bytes| {
+            text(bytes, |text| parsed(text, |token: &JoinToken| token.text().to_string()))
+        }),
+        Target::new("model-name", vec![b"edge-1".to_vec()], 1 << 10, |bytes| {
+            text(bytes, |text| parsed(text, NodeName::to_string))
+        }),
+        Target::new("model-key", vec!["0123456789abcdef".repeat(4).into_bytes()], 1 << 10, |bytes| {
+            text(bytes, |text| parsed(text, |key: &PublicKey| String::from(*key)))
+        }),
+    ]);
+    targets
+}
+
+fn text(bytes: &[u8], parse: impl FnOnce(&str) -> Outcome) -> Outcome {
+    match std::str::from_utf8(bytes) {
+        Ok(text) => parse(text),
+        Err(_) => refused("not UTF-8"),
+    }
+}
+
+/// Checks that a parsed value round-trips.
+fn parsed<T: std::str::FromStr<Err: std::error::Error + 'static>>(text: &str, write: impl Fn(&T) -> String) -> Outcome {
+    match text.parse::<T>() {
+        Err(error) => Err::<(), _>(error).into(),
+        Ok(value) => {
+            let written = write(&value);
+            let again = written.parse::<T>();
+            assert_eq!(again.ok().map(|value| write(&value)), Some(written), "the round trip changed the value");
+            Outcome::Taken
+        }
+    }
+}
+
+fn problems(result: Result<(), Problems>) -> Outcome {
+    match result {
+        Ok(()) => Outcome::Taken,
+        Err(problems) => refused(problems.lines().first().map_or("", String::as_str)),
+    }
+}
+
+/// Checks that a valid file round-trips through export.
+fn cluster_file(bytes: &[u8]) -> Outcome {
+    text(bytes, |text| match cluster::parse("cluster.toml", text) {
+        Err(found) => problems(Err(found)),
+        Ok(rules) => {
+            let written = cluster::to_toml(&rules);
+            let again = cluster::parse("export", &written);
+            assert_eq!(again.map_err(|problems| problems.lines()), Ok(rules), "{written}");
+            Outcome::Taken
+        }
+    })
+}
+
+fn json<T: Serialize + DeserializeOwned>(bytes: &[u8]) -> Outcome {
+    let value: T = match serde_json::from_slice(bytes) {
+        Ok(value) => value,
+        Err(error) => return Err::<(), _>(error).into(),
+    };
+    let written = serde_json::to_vec(&value).expect("a decoded value can be encoded");
+    let again: T = serde_json::from_slice(&written).expect("an encoded value can be decoded");
+    assert_eq!(serde_json::to_vec(&again).expect("it was encoded before"), written, "the round trip changed the value");
+    Outcome::Taken
+}
+
+fn body<T: Serialize + DeserializeOwned + 'static>(name: &'static str, seeds: &[T]) -> Target {
+    let seeds = seeds.iter().map(|seed| serde_json::to_vec(seed).expect("bodies are plain data")).collect();
+    Target::new(name, seeds, MAX_REQUEST_BYTES, json::<T>)
+}
+
+fn bodies() -> Vec<Target> {
+    let (file_name, text) = ("cluster.toml".to_owned(), sample::CLUSTER_FILE.to_owned());
+    let plan = lvs_api::PlanRequest { file_name: file_name.clone(), text: text.clone(), prune: false };
+    let apply = lvs_api::ApplyRequest { file_name, text, base_revision: Some(7), prune: true, strict: true };
+    let join = lvs_api::JoinOrder { seeds: vec![sample::addr(11)], token: Some("lvs1_ABC".to_owned().into()) };
+    let token = lvs_api::TokenRequest { ttl_s: 3600, uses: 1, roles: sample::roles() };
+    let identity = lvs_api::IdentityRequest { name: sample::name("alice"), access: Access::ReadOnly, ttl_s: 86_400 };
+    let status = Status::outside(sample::name("d1"));
+    let mut targets = vec![
+        body("api-plan", &[plan]),
+        body("api-apply", &[apply]),
+        body("api-init", &[lvs_api::InitRequest::default()]),
+        body("api-join", &[join, lvs_api::JoinOrder::default()]),
+        body("api-token", &[token]),
+        body("api-roles", &[lvs_api::RolesRequest { roles: sample::roles() }]),
+        body("api-identity", &[identity]),
+        body("api-status", &[status]),
+        body("api-error", &[lvs_api::ErrorBody { error: "no".to_owned(), details: vec!["why".to_owned()] }]),
+    ];
+    for target in &mut targets {
+        target.max_bytes = if target.name == "api-status" { MAX_ANSWER_BYTES } else { MAX_REQUEST_BYTES };
+    }
+    targets
+}
+
+/// Parses a node's gossip entries, one `KEY=VALUE` per line.
+fn read_word(bytes: &[u8]) -> Outcome {
+    let text = String::from_utf8_lossy(bytes);
+    let heard = keys::read(text.lines().filter_map(|line| line.split_once('=')));
+    assert!(
+        heard.view.observations.values().all(|seen| !seen.reason.to_string().chars().any(char::is_control)),
+        "contains control characters"
+    );
+    assert!(heard.view.obstacles.values().all(|why| !why.chars().any(char::is_control)), "contains control characters");
+    assert!(heard.view.less_fit.values().all(|less| !less.why.chars().any(char::is_control)), "contains control characters");
+    let NodeView {
+        live: _,
+        returns: _,
+        facts,
+        observations,
+        found_up,
+        numbering: _,
+        in_place,
+        holding,
+        obstacles,
+        less_fit,
+        moved_off,
+        network,
+        neighbours,
+        vip_probes,
+        conditions,
+        revision,
+        informed,
+        is_overgrown: _,
+    } = heard.view;
+    let Some(facts) = facts else { return refused("no facts") };
+    let (observations, found_up) = ((*observations).clone(), (*found_up).clone());
+    let word = NodeState {
+        facts,
+        observations,
+        found_up,
+        in_place,
+        holding,
+        obstacles,
+        less_fit,
+        moved_off,
+        network,
+        neighbours,
+        vip_probes,
+        conditions,
+        revision,
+        informed,
+    };
+    let (entries, too_long) = keys::entries(&word);
+    assert!(entries.values().all(|value| value.len() <= MAX_VALUE_BYTES));
+    let again = keys::read(entries.iter().map(|(key, value)| (key.as_str(), value.as_str())));
+    assert!(again.junk.is_none(), "{:?}", again.junk);
+    let again = again.view;
+    let is_same =
+        again.observations == word.observations && again.found_up == word.found_up && again.neighbours == word.neighbours;
+    assert!(!too_long.is_empty() || is_same, "the round trip changed the node state");
+    match heard.junk {
+        None => Outcome::Taken,
+        Some(key) => refused(&key),
+    }
+}
+
+/// The signature entry of a node state.
+fn signature() -> Target {
+    const ENTRY: (&str, &str) = ("rev", "7");
+    let (key, origin) = (NodeKey::generate(), Origin { cluster_id: "blue", node: NodeId(3), generation: 1 });
+    let signed = node_state::sign(&key, origin, 9, [ENTRY].into_iter());
+    Target::new("gossip-signature", vec![signed.clone().into_bytes()], MAX_VALUE_BYTES, move |bytes| {
+        text(bytes, |text| match node_state::check(&key.public(), origin, [ENTRY, (keys::SIGNATURE, text)].into_iter()) {
+            None => refused("not signed"),
+            Some(9) => Outcome::Taken,
+            Some(counter) => panic!("{counter} was never signed"),
+        })
+    })
+}
+
+fn word() -> Vec<u8> {
+    let facts = Facts {
+        roles: sample::roles(),
+        addr: sample::addr(11),
+        version: "0.1.0".to_owned(),
+        kernel: vec!["ip_vs 1.2.1 4096".to_owned()],
+        withdrawn: true,
+        lacks_scripts: true,
+        build: Default::default(),
+        replica: Default::default(),
+        holds: KeyInventory {
+            keys: [KeyId(1)].into(),
+            authorities: [Fingerprint([1; 32])].into(),
+            issuer: Some(Fingerprint([1; 32])),
+            certificate_expires_unix_s: Some(1_800_000_000),
+            signs: [Fingerprint([1; 32])].into(),
+        },
+    };
+    let seen = Observation { seen: Finding::Up, reason: "200 OK".into(), weight: None, since_unix_ms: 1 << 40, fingerprint: 7 };
+    let word = NodeState {
+        facts,
+        observations: BTreeMap::from([(sample::target(), seen)]),
+        found_up: FoundUp { numbering: 7, blocks: BTreeMap::from([(0, vec![9; BLOCK_BITS / 8])]) },
+        in_place: BTreeMap::from([(sample::name("web"), Ok(())), (sample::name("db"), Err("no lo".to_owned()))]),
+        holding: BTreeMap::from([
+            (sample::name("web"), Holding::Held { epoch: 3, since_unix_ms: 1 << 40 }),
+            (sample::name("db"), Holding::NotHeld),
+        ]),
+        obstacles: BTreeMap::from([(sample::name("db"), "no interface eth9".to_owned())]),
+        less_fit: BTreeMap::from([(
+            sample::name("web"),
+            LessFit { fitness: Fitness(333), why: "reaches 1 of 3 servers of http".to_owned() },
+        )]),
+        moved_off: [sample::name("db")].into(),
+        network: Some(NodeNetwork {
+            interfaces: ["eth0".to_owned(), "lo".to_owned()].into(),
+            addresses: [sample::addr(11).ip()].into(),
+            ipvs_sysctls: ["conntrack".to_owned(), "sloppy_tcp".to_owned()].into(),
+            ..NodeNetwork::default()
+        }),
+        neighbours: NeighbourReport {
+            lans: BTreeMap::from([(
+                "eth0".to_owned(),
+                Lan { mac: Mac([2; 6]), networks: IpPrefix::of(sample::addr(11).ip(), 24).into_iter().collect() },
+            )]),
+            answers: BTreeMap::from([(sample::addr(100).ip(), [Mac([2; 6]), Mac([4; 6])].into())]),
+            stale: BTreeMap::from([(sample::addr(101).ip(), sample::addr(1).ip())]),
+        },
+        vip_probes: Default::default(),
+        conditions: Vec::new(),
+        revision: 7,
+        informed: true,
+    };
+    let (entries, _) = keys::entries(&word);
+    entries.iter().map(|(key, value)| format!("{key}={value}\n")).collect::<String>().into_bytes()
+}

@@ -1,0 +1,127 @@
+//! Every kind of inter-node message: samples to record, and a decoder to check recorded ones.
+//!
+//! `scripts/record-release` compiles this module into the released source and calls [`record`].
+
+mod generator;
+mod gossip;
+mod raft;
+mod signed;
+
+use lvs_worker::handover::message::Handover;
+use lvs_cluster::{members::Locate, raft::message::FetchState};
+use lvs_worker::{own_counters_task::ZeroCounters, own_vips_task::MoveVip, verify};
+use lvs_vip::{guard::clock_rates::ClockStamp, lease::LeaseMessage};
+use lvs_dataplane::kernel::sync_message::SyncedConnection;
+use lvs_model::{codec, state::Command};
+use lvs_cluster::{members::{AuthorityKeyOf, CertifyRequest, JoinRequest, SignedJoin}, rpc::{AnswerFrame, Ask, ParcelBody, QuestionFrame, hello::{Hello, Welcome}}, raft::message::{Propose, WhoVotes}};
+use data_encoding::HEXLOWER;
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde_json::Value;
+
+const LIMIT: usize = 1 << 20;
+
+/// One line of `messages.jsonl`.
+#[derive(Serialize, Deserialize)]
+pub struct Sample {
+    /// The name of its [`Kind`].
+    pub kind: String,
+    /// The bytes on the wire, in hex.
+    pub bytes: String,
+    /// The decoded fields by name. A round trip alone would miss two fields that swapped places.
+    pub content: Value,
+}
+
+/// Decodes a message, checks that this build encodes it the same way, and returns its content.
+type Decode = dyn Fn(&[u8]) -> Result<Value, String>;
+
+/// One kind of message.
+pub struct Kind {
+    /// Its name in the fixtures, which must not change.
+    pub name: String,
+    /// Samples as this build encodes them.
+    pub samples: Vec<Vec<u8>>,
+    /// Checks a sample of any build.
+    pub decode: Box<Decode>,
+}
+
+/// All kinds. A new message type or topic needs a line here.
+pub fn kinds() -> Vec<Kind> {
+    let mut kinds = vec![
+        generated::<Hello>("hello"),
+        generated::<Welcome>("welcome"),
+        generated::<QuestionFrame>("request-frame"),
+        generated::<AnswerFrame>("response-frame"),
+        generated::<Command>("command"),
+        generated::<JoinRequest>("join-body"),
+        generated::<Vec<SyncedConnection>>("connections"),
+        generated::<(ClockStamp, Vec<LeaseMessage>)>("lease"),
+    ];
+    kinds.extend(topic::<Propose>("propose"));
+    kinds.extend(topic::<WhoVotes>("voters"));
+    kinds.extend(topic::<SignedJoin>("join"));
+    kinds.extend(topic::<CertifyRequest>("certify"));
+    kinds.extend(topic::<AuthorityKeyOf>("authority-key"));
+    kinds.extend(topic::<ParcelBody>("parcel"));
+    kinds.extend(topic::<verify::Question>("machine"));
+    kinds.extend(topic::<MoveVip>("switchover"));
+    kinds.extend(topic::<ZeroCounters>("zero-counters"));
+    // Its response holds a snapshot with its metadata, whose bytes the Raft kinds cover.
+    kinds.push(generated::<FetchState>("state-request"));
+    kinds.extend(topic::<Locate>("locate"));
+    kinds.extend(topic::<Handover>("handover"));
+    kinds.extend(raft::kinds());
+    kinds.extend(gossip::kinds());
+    kinds.extend(signed::kinds());
+    kinds
+}
+
+/// The text of `messages.jsonl` for this build.
+pub fn record() -> String {
+    let mut lines = String::new();
+    for kind in kinds() {
+        for bytes in &kind.samples {
+            let content = (kind.decode)(bytes).unwrap_or_else(|why| panic!("a sample of {}: {why}", kind.name));
+            let sample = Sample { kind: kind.name.clone(), bytes: HEXLOWER.encode(bytes), content };
+            lines += &serde_json::to_string(&sample).expect("a sample is JSON");
+            lines.push('\n');
+        }
+    }
+    lines
+}
+
+fn topic<Q: Ask + 'static>(name: &str) -> [Kind; 3] {
+    [
+        exact(&format!("{name}-topic"), vec![encode(&Q::TOPIC)]),
+        generated::<Q>(&format!("{name}-request")),
+        generated::<Q::Answer>(&format!("{name}-response")),
+    ]
+}
+
+fn generated<T: Serialize + DeserializeOwned + 'static>(name: &str) -> Kind {
+    encoded(name, &generator::samples::<T>(), |value| serde_json::to_value(value).expect("a message is JSON"))
+}
+
+/// A kind in the project's codec. Values that the codec cannot express never reach the wire.
+fn encoded<T: Serialize + DeserializeOwned + 'static>(name: &str, values: &[T], content: fn(&T) -> Value) -> Kind {
+    let decode = move |bytes: &[u8]| {
+        let value: T = codec::decode(bytes, LIMIT).map_err(|error| format!("{error:?}"))?;
+        let again = encode(&value);
+        if again == bytes { Ok(content(&value)) } else { Err(format!("re-encoded as {}", HEXLOWER.encode(&again))) }
+    };
+    let samples = values.iter().filter_map(|value| codec::encode(value, LIMIT).ok()).collect();
+    Kind { name: name.to_owned(), samples, decode: Box::new(decode) }
+}
+
+/// A kind whose samples follow from fixed input, so every build has to produce the same bytes.
+fn exact(name: &str, samples: Vec<Vec<u8>>) -> Kind {
+    let ours = samples.clone();
+    let decode = move |bytes: &[u8]| match ours.iter().any(|sample| sample == bytes) {
+        true => Ok(Value::Null),
+        false => Err("this build produces different bytes from the same input".to_owned()),
+    };
+    Kind { name: name.to_owned(), samples, decode: Box::new(decode) }
+}
+
+fn encode(value: &impl Serialize) -> Vec<u8> {
+    codec::encode(value, LIMIT).expect("a sample is short")
+}

@@ -1,0 +1,112 @@
+//! Samples of gossip: a node's keys and values, chitchat's messages, and their split into parts.
+
+use super::{Kind, exact};
+use cluster_tests::fuzz_targets;
+use lvs_cluster::gossip::{NodeState, keys, parts, wire::Message};
+use lvs_model::verdict::BLOCK_BITS;
+use data_encoding::BASE64_NOPAD;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+type Entries = BTreeMap<String, String>;
+
+pub fn kinds() -> [Kind; 3] {
+    let entries = rewrite(&every_key()).expect("this build reads its own keys");
+    let chitchat = fuzz_targets::targets().into_iter().find(|target| target.name == "gossip-message").expect("a fuzz target");
+    let parts = parts::split(7, &[b'm'; 2000]).expect("a message of a few parts").collect();
+    [
+        Kind {
+            name: "gossip-keys".to_owned(),
+            samples: vec![serde_json::to_vec(&entries).expect("strings are JSON")],
+            decode: Box::new(entries_content),
+        },
+        Kind { name: "gossip-message".to_owned(), samples: chitchat.seeds, decode: Box::new(message_content) },
+        exact("gossip-parts", parts),
+    ]
+}
+
+/// Every key in every form of its value. A new key needs a line here.
+fn every_key() -> Entries {
+    let fingerprint = "ab".repeat(32);
+    let facts = json!({
+        "roles": ["director", "real-server", "witness"], "addr": "192.0.2.11:7400", "version": "0.1.0", "kernel": ["ip_vs"],
+        "holds": {
+            "keys": [1, 2], "authorities": [fingerprint], "issuer": fingerprint, "signs": [fingerprint],
+            "certificate_expires_unix_s": 1_800_000_000,
+        },
+        "withdrawn": true, "lacks_scripts": true,
+    });
+    let network = json!({
+        "interfaces": ["ens4", "eth0"], "more": true, "addresses": ["192.0.2.11"], "more_addresses": true, "vips_on": "eth0",
+        "called": { "eth1": "ens4" }, "mtu": 1500, "missing_modules": ["fou"],
+    });
+    let entries = [
+        ("facts", &*facts.to_string()),
+        ("net", &network.to_string()),
+        ("vs", "conntrack sloppy_tcp"),
+        ("rev", "7"),
+        ("informed", ""),
+        ("obs/http/r1", "up:5 0000abcd 1800000000000 200 OK"),
+        ("obs/http/r2", "suspect 0000abcd 1800000000001 timeout"),
+        ("obs/http/r3", "down 0000abcd 1800000000002 connection refused"),
+        ("obs/http/r4", "unable 0000abcd 1800000000003 no such script"),
+        ("obs/http/r5", "late 0000abcd 1800000000004 overloaded"),
+        ("up", "0123456789abcdef"),
+        ("up/3", &BASE64_NOPAD.encode(&[0x51; BLOCK_BITS / 8])),
+        ("place/a", "yes"),
+        ("place/b", "no lo is down"),
+        ("hold/a", "held 3 1800000000000"),
+        ("hold/b", "fallback 1800000000001"),
+        ("hold/c", "master 200 1800000000002"),
+        ("hold/d", "backup 100"),
+        ("hold/e", "backup 100 192.0.2.12"),
+        ("hold/f", "not-held"),
+        ("hold/g", "not-held no carrier"),
+        ("fit/a", "500 a track fails"),
+        ("off/a", ""),
+        ("lan/eth0", "02:00:00:00:00:0b 192.0.2.0/24"),
+        ("arp/192.0.2.100", "02:00:00:00:00:0b 02:00:00:00:00:0c"),
+        ("stale/192.0.2.100", "192.0.2.1"),
+    ]
+    .map(|(key, value)| (key.to_owned(), value.to_owned()));
+    entries.into()
+}
+
+/// Reads a node's entries, and writes them as this build would for the same node.
+fn rewrite(entries: &Entries) -> Result<Entries, String> {
+    let keys::Heard { view, junk } = keys::read(entries.iter().map(|(key, value)| (key.as_str(), value.as_str())));
+    if let Some(key) = junk {
+        return Err(format!("the key {key} is not understood"));
+    }
+    let state = NodeState {
+        facts: view.facts.ok_or("the facts are missing")?,
+        observations: (*view.observations).clone(),
+        found_up: (*view.found_up).clone(),
+        in_place: view.in_place,
+        holding: view.holding,
+        obstacles: view.obstacles,
+        less_fit: view.less_fit,
+        moved_off: view.moved_off,
+        network: view.network,
+        neighbours: view.neighbours,
+        vip_probes: view.vip_probes,
+        conditions: view.conditions,
+        revision: view.revision,
+        informed: view.informed,
+    };
+    Ok(keys::entries(&state).0)
+}
+
+/// Values that are JSON objects may gain fields, so they are compared as objects.
+fn entries_content(bytes: &[u8]) -> Result<Value, String> {
+    let entries = rewrite(&serde_json::from_slice(bytes).map_err(|error| error.to_string())?)?;
+    let content = |text: String| serde_json::from_str(&text).ok().filter(Value::is_object).unwrap_or(Value::String(text));
+    Ok(entries.into_iter().map(|(key, text)| (key, content(text))).collect())
+}
+
+/// Both our validation and chitchat have to accept the message.
+fn message_content(bytes: &[u8]) -> Result<Value, String> {
+    let message = Message::read(bytes).map_err(|why| why.to_string())?;
+    message.write().map_err(|why| why.to_string())?;
+    Ok(json!({ "syn": message.is_question(), "syn_ack": message.is_answer(), "ack": message.is_last() }))
+}

@@ -1,0 +1,149 @@
+//! Samples of Raft's messages.
+//!
+//! Their content is read from openraft's own values, so the check covers the conversion between
+//! those and the wire types, too.
+
+use super::{Kind, encode, encoded, exact};
+use lvs_cluster::{rpc::Ask, raft::{message::{RaftAnswer, RaftRequest}, packed_command::PackedCommand, types::{Entry, LogId, RaftMember, SnapshotMeta, StoredMembership, Vote}}};
+use lvs_model::state::{Command, Origin};
+use openraft::{
+    EntryPayload, Membership,
+    raft::{
+        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError, TransferLeaderRequest, VoteRequest,
+        VoteResponse,
+    },
+};
+use serde_json::{Value, json};
+
+pub fn kinds() -> [Kind; 3] {
+    [
+        exact("raft-topic", vec![encode(&RaftRequest::TOPIC)]),
+        encoded("raft-request", &requests(), request_content),
+        encoded("raft-response", &responses(), response_content),
+    ]
+}
+
+fn log_id(index: u64) -> LogId {
+    LogId::new(Vote::new(300, 2).leader_id, index)
+}
+
+fn membership() -> Membership<u64, RaftMember> {
+    let member = |id: u8| RaftMember { name: format!("d{id}").parse().expect("a name"), addr: ([192, 0, 2, id], 7400).into() };
+    let nodes: std::collections::BTreeMap<u64, RaftMember> = (1..=4).map(|id| (id.into(), member(id))).collect();
+    Membership::new(vec![[1, 2, 3].into(), [1, 2].into()], nodes).expect("every voter is a node")
+}
+
+fn requests() -> Vec<RaftRequest> {
+    let vote = Vote::new_committed(301, 3);
+    let command = PackedCommand::of(&Command::NodeLeft("r1".parse().expect("a name"))).expect("a short command");
+    let origin = Origin { node: "d1".parse().expect("a name"), unix_ms: 1_800_000_000_000 };
+    let payloads = [
+        EntryPayload::Blank,
+        EntryPayload::Normal(command.clone()),
+        EntryPayload::Normal(command.given(origin)),
+        EntryPayload::Membership(membership()),
+    ];
+    let entries = payloads.into_iter().zip(11..).map(|(payload, index)| Entry { log_id: log_id(index), payload }).collect();
+    let append = AppendEntriesRequest { vote, prev_log_id: Some(log_id(10)), entries, leader_commit: Some(log_id(9)) };
+    let heartbeat = AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
+    let last_membership = StoredMembership::new(Some(log_id(7)), membership());
+    let meta = SnapshotMeta { last_log_id: Some(log_id(8)), last_membership };
+    vec![
+        RaftRequest::Append { request: append, is_backed: true },
+        RaftRequest::Append { request: heartbeat, is_backed: false },
+        RaftRequest::Vote(VoteRequest { vote: Vote::new(302, 1), last_log_id: Some(log_id(6)), leadership_transfer: true }),
+        RaftRequest::PreVote(VoteRequest::new(Vote::new(303, 1), None)),
+        RaftRequest::Snapshot { vote, is_backed: true, meta, data: vec![1, 2, 255] },
+        RaftRequest::Transfer(TransferLeaderRequest::new(vote, 4, Some(log_id(5)))),
+    ]
+}
+
+fn responses() -> Vec<RaftAnswer> {
+    let (vote, other) = (Vote::new_committed(301, 3), Vote::new(302, 1));
+    vec![
+        RaftAnswer::Append(AppendEntriesResponse::Success),
+        RaftAnswer::Append(AppendEntriesResponse::PartialSuccess(Some(log_id(12)))),
+        RaftAnswer::Append(AppendEntriesResponse::Conflict),
+        RaftAnswer::Append(AppendEntriesResponse::HigherVote(other)),
+        RaftAnswer::Vote(VoteResponse::new(other, Some(log_id(6)), true)),
+        RaftAnswer::Vote(VoteResponse::new(vote, None, false)),
+        RaftAnswer::Snapshot(SnapshotResponse::new(vote)),
+        RaftAnswer::Transfer(Ok(())),
+        RaftAnswer::Transfer(Err(TransferLeaderError::VoteChanged { expected: vote, actual: other })),
+        RaftAnswer::Transfer(Err(TransferLeaderError::LogNotFlushed { expected: Some(log_id(5)), actual: Some(log_id(4)) })),
+    ]
+}
+
+fn vote_content(vote: &Vote) -> Value {
+    json!({ "term": vote.leader_id.term, "node": vote.leader_id.node_id, "committed": vote.committed })
+}
+
+fn id_content(id: Option<&LogId>) -> Value {
+    id.map_or(Value::Null, |id| json!({ "term": id.leader_id.term, "leader": id.leader_id.node_id, "index": id.index }))
+}
+
+fn membership_content(membership: &Membership<u64, RaftMember>) -> Value {
+    json!({ "voters": membership.get_joint_config(), "nodes": membership.nodes().collect::<Vec<_>>() })
+}
+
+fn entry_content(entry: &Entry) -> Value {
+    let payload = match &entry.payload {
+        EntryPayload::Blank => Value::Null,
+        EntryPayload::Normal(packed) => json!({ "command": packed.command().ok(), "origin": packed.origin() }),
+        EntryPayload::Membership(membership) => membership_content(membership),
+    };
+    json!({ "id": id_content(Some(&entry.log_id)), "payload": payload })
+}
+
+fn request_content(request: &RaftRequest) -> Value {
+    match request {
+        RaftRequest::Append { request, is_backed } => json!({
+            "vote": vote_content(&request.vote),
+            "previous": id_content(request.prev_log_id.as_ref()),
+            "entries": request.entries.iter().map(entry_content).collect::<Vec<_>>(),
+            "committed": id_content(request.leader_commit.as_ref()),
+            "is_backed": is_backed,
+        }),
+        RaftRequest::Vote(election) | RaftRequest::PreVote(election) => json!({
+            "is_pre_vote": matches!(request, RaftRequest::PreVote(_)),
+            "vote": vote_content(&election.vote),
+            "last": id_content(election.last_log_id.as_ref()),
+            "is_transfer": election.leadership_transfer,
+        }),
+        RaftRequest::Snapshot { vote, is_backed, meta, data } => json!({
+            "vote": vote_content(vote),
+            "is_backed": is_backed,
+            "last": id_content(meta.last_log_id.as_ref()),
+            "membership_id": id_content(meta.last_membership.log_id().as_ref()),
+            "membership": membership_content(meta.last_membership.membership()),
+            "data": data,
+        }),
+        RaftRequest::Transfer(request) => json!({
+            "from": vote_content(request.from_leader()),
+            "to": request.to_node_id(),
+            "last": id_content(request.last_log_id()),
+        }),
+    }
+}
+
+fn response_content(response: &RaftAnswer) -> Value {
+    match response {
+        RaftAnswer::Append(AppendEntriesResponse::Success) => json!("appended"),
+        RaftAnswer::Append(AppendEntriesResponse::PartialSuccess(id)) => json!({ "appended_up_to": id_content(id.as_ref()) }),
+        RaftAnswer::Append(AppendEntriesResponse::Conflict) => json!("conflict"),
+        RaftAnswer::Append(AppendEntriesResponse::HigherVote(vote)) => json!({ "higher_vote": vote_content(vote) }),
+        RaftAnswer::Vote(response) => json!({
+            "vote": vote_content(&response.vote),
+            "granted": response.vote_granted,
+            "last": id_content(response.last_log_id.as_ref()),
+        }),
+        RaftAnswer::Snapshot(response) => json!({ "installed": vote_content(&response.vote) }),
+        RaftAnswer::Transfer(Ok(())) => json!("transferred"),
+        RaftAnswer::Transfer(Err(TransferLeaderError::VoteChanged { expected, actual })) => {
+            json!({ "expected_vote": vote_content(expected), "actual_vote": vote_content(actual) })
+        }
+        RaftAnswer::Transfer(Err(TransferLeaderError::LogNotFlushed { expected, actual })) => {
+            json!({ "expected_entry": id_content(expected.as_ref()), "actual_entry": id_content(actual.as_ref()) })
+        }
+    }
+}

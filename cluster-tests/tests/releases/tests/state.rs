@@ -1,0 +1,177 @@
+//! The data directories of every release open, with the content that the release reported.
+
+use lvs_model::{config::cluster, state::{ClusterState, Target}, LeaseMembership};
+use lvs_events::{EventLog, EventQuery};
+use lvs_transport::io::files;
+use lvs_cluster::{members::NodeIdentity, raft::{MembershipObserver, MembershipObserverError, StoreError, io::{disk::LogOwner, log_store::LogStore, state_machine::StateMachine}, types::{StoredMembership, Vote}}};
+use lvs_base::io::scratch::Scratch;
+use lvs_dataplane::reconcile::Owned;
+use crate::fixtures::{assert_none, list, losses, releases, text, unpack};
+use openraft::{
+    RaftLogReader,
+    storage::{RaftLogStorage, RaftStateMachine},
+};
+use serde_json::{Value, json};
+use std::{fs, os::unix::fs::PermissionsExt, path::Path, sync::Arc};
+
+struct NoGuard;
+
+#[async_trait::async_trait]
+impl MembershipObserver for NoGuard {
+    async fn effective(&self, _: LeaseMembership) -> Result<(), MembershipObserverError> {
+        Ok(())
+    }
+}
+
+/// A node's state after opening its log and applying the committed entries.
+#[derive(PartialEq, Debug)]
+pub(super) struct Opened {
+    pub(super) vote: Vote,
+    pub(super) membership: StoredMembership,
+    pub(super) snapshot: Option<Arc<ClusterState>>,
+    pub(super) state: Arc<ClusterState>,
+}
+
+/// A copy of a recorded data directory.
+pub(super) fn data_dir(fixture: &Path) -> Scratch {
+    let dir = Scratch::new();
+    unpack(&fixture.join("data"), dir.path());
+    // Git does not keep file modes.
+    list(dir.path()).iter().for_each(|file| fs::set_permissions(file, fs::Permissions::from_mode(0o600)).unwrap());
+    dir
+}
+
+/// Opens the log as a starting agent does, but without Raft's tasks, which would call other nodes.
+pub(super) async fn open(data_dir: &Path) -> Result<Opened, StoreError> {
+    let identity = NodeIdentity::load(data_dir).unwrap().unwrap();
+    let owner = LogOwner::new(&identity.cluster_id, identity.node_id.0);
+    let (mut log, stored) = LogStore::open(data_dir, &owner, Arc::new(NoGuard)).await?;
+    let (mut machine, published) = StateMachine::new(log.clone(), stored.clone());
+    let (mut snapshot, mut next) = (None, 0);
+    if let Some(stored) = stored {
+        next = stored.meta.last_log_id.unwrap().index + 1;
+        machine.install_snapshot(&stored.meta, stored.data).await.unwrap();
+        snapshot = Some(published.borrow().state.clone());
+    }
+    let committed = log.read_committed().await.unwrap().unwrap();
+    let entries = log.try_get_log_entries(next..=committed.index).await.unwrap();
+    assert!(!entries.is_empty(), "the fixture has no log tail");
+    machine.apply(futures_util::stream::iter(entries.into_iter().map(|entry| Ok((entry, None))))).await.unwrap();
+    let (vote, membership) = (log.read_vote().await.unwrap().unwrap(), machine.applied_state().await.unwrap().1);
+    let state = published.borrow().state.clone();
+    log.close().await.unwrap();
+    Ok(Opened { vote, membership, snapshot, state })
+}
+
+fn json_file(path: &Path) -> Value {
+    serde_json::from_str(&text(path)).unwrap()
+}
+
+/// The parts of a recorded status that the replicated state decides, and the same from the state.
+fn status_pair(status: &Value, Opened { vote, membership, state, .. }: &Opened) -> [Value; 2] {
+    let each = |list: &Value| list.as_array().unwrap().clone().into_iter();
+    let cluster = &status["cluster"];
+    // A leader that stops hands over, which starts another term.
+    assert!(vote.leader_id.term >= cluster["term"].as_u64().unwrap());
+    let recorded = json!({
+        "cluster": [cluster["id"], cluster["revision"], cluster["security"]["authority"], cluster["security"]["key"]],
+        "nodes": each(&status["nodes"])
+            .map(|node| json!([node["name"], node["address"], node["roles"], node["zone"], node["voter"], node["maintenance_since_unix_s"]]))
+            .collect::<Value>(),
+        "servers": each(&status["services"])
+            .flat_map(|service| each(&service["servers"]))
+            .map(|server| {
+                let verdict = Some(&server["verdict"]).filter(|verdict| *verdict == "up" || *verdict == "down");
+                json!([server["name"], verdict, server["maintenance"]["state"], server["maintenance"]["weight"]])
+            })
+            .collect::<Value>(),
+    });
+    let server = |target: Target| {
+        let verdict = state.verdicts.get(&target).map(|(verdict, _)| verdict);
+        let status = lvs_api::MaintenanceStatus::from(state.maintenance.get(&target).copied().unwrap_or_default());
+        json!([target.server, verdict, status.state, status.weight])
+    };
+    let security = &state.security;
+    let today = json!({
+        "cluster": [state.cluster_id, state.revision, security.authorities.issuing, security.keyring.primary],
+        "nodes": state.nodes.values().map(|node| {
+            let is_voter = membership.membership().voter_ids().any(|id| id == node.id.0);
+            let maintenance = state.nodes_in_maintenance.get(&node.name).map(|maintenance| maintenance.since_unix_s);
+            json!([node.name, node.addr, node.roles, node.zone, is_voter, maintenance])
+        }).collect::<Value>(),
+        "servers": state.rules.targets().map(|(target, ..)| server(target)).collect::<Value>(),
+    });
+    [recorded, today]
+}
+
+/// A map of the state as the list that a command prints: each value, with its key as a field.
+fn listed(map: Value, key_field: &str) -> Value {
+    let with_key = |(key, mut value): (String, Value)| {
+        value[key_field] = key.into();
+        value
+    };
+    map.as_object().unwrap().clone().into_iter().map(with_key).collect()
+}
+
+fn check_log(release: &Path, fixture: &Path, opened: &Opened) {
+    let state = &opened.state;
+    for file in [release.join("config/cluster.toml"), fixture.join("export.toml")] {
+        let rules = cluster::parse("fixture", &text(&file)).unwrap();
+        for state in opened.snapshot.iter().chain([state]) {
+            assert!(
+                *state.rules == rules,
+                "{} differs from {}:\n{}",
+                fixture.display(),
+                file.display(),
+                cluster::to_toml(&state.rules)
+            );
+        }
+    }
+    let [recorded, today] = status_pair(&json_file(&fixture.join("status.json.zst")), opened);
+    let mut problems = losses("status", &recorded, &today, Value::eq);
+    for (name, today) in
+        [("tokens", listed(json!(state.security.tokens), "id")), ("identities", listed(json!(state.security.identities), "name"))]
+    {
+        let recorded = json_file(&fixture.join(format!("{name}.json")));
+        assert_ne!(recorded, json!([]));
+        problems.extend(losses(name, &recorded, &today, Value::eq));
+    }
+    assert_none(fixture, problems);
+}
+
+/// Checks the files beside the log. The saved sysctls are tested with the dataplane.
+fn check_files(dir: &Path, state: &ClusterState) {
+    let me = &state.nodes[&NodeIdentity::load(dir).unwrap().unwrap().name];
+    assert_eq!(files::node_key(dir).unwrap().public(), me.key);
+    assert!(files::certificate(dir).unwrap().is_some());
+    let authorities = &state.security.authorities;
+    let issuer = &authorities.trusted[&authorities.issuing.unwrap()];
+    assert!(files::trusted(dir).unwrap().contains(issuer));
+    assert_eq!(files::authority(dir, issuer).unwrap().is_some(), state.is_director(&me.name));
+    assert!(files::next_session(dir, "gossip", 0).unwrap() > 1_000_000, "the session counter starts again");
+    assert!(Owned::open(dir).unwrap().claims().vips.contains(&[10, 0, 0, 100].into()));
+    if dir.join("events.jsonl").exists() {
+        let recorded = text(&dir.join("events.jsonl"));
+        let events = EventLog::open(dir, &state.cluster_id).since(EventQuery { since_unix_ms: 0, most: u32::MAX });
+        for line in recorded.lines().skip(1) {
+            let recorded: Value = serde_json::from_str(line).unwrap();
+            let today = events.iter().find(|event| recorded["id"] == event.id);
+            assert_none(dir, losses("event", &recorded, &json!(today), Value::eq));
+        }
+    }
+}
+
+#[tokio::test]
+async fn recorded_states_open_with_the_same_content() {
+    for release in releases() {
+        let mut snapshots = 0;
+        for fixture in list(&release.join("states")) {
+            let dir = data_dir(&fixture);
+            let opened = open(dir.path()).await.unwrap_or_else(|error| panic!("{}: {error}", fixture.display()));
+            check_log(&release, &fixture, &opened);
+            check_files(dir.path(), &opened.state);
+            snapshots += usize::from(opened.snapshot.is_some());
+        }
+        assert!(snapshots > 0, "{} has no snapshot", release.display());
+    }
+}

@@ -1,0 +1,109 @@
+//! Checks the conventions of the repository that neither the compiler nor clippy can.
+
+mod circles;
+mod conventions;
+mod documents;
+mod scenarios;
+mod source;
+
+use lvs_base::io::scratch::repository_root;
+use source::Source;
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+/// Lists every file below `folder`, except build results and git's own.
+fn files_below(folder: &Path) -> Vec<PathBuf> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(folder).expect("a readable folder").flatten() {
+        let path = entry.path();
+        if [".git", "target"].iter().any(|skipped| entry.file_name() == *skipped) {
+            continue;
+        }
+        if path.is_dir() { files.extend(files_below(&path)) } else { files.push(path) }
+    }
+    files
+}
+
+/// Reads every text file of the repository whose path ends with `suffix`.
+fn sources(suffix: &str) -> Vec<Source> {
+    let root = repository_root();
+    let read = |path: PathBuf| {
+        let relative = path.strip_prefix(&root).ok()?.to_str().filter(|name| name.ends_with(suffix))?;
+        Some(Source::new(relative, &fs::read_to_string(&path).ok()?))
+    };
+    let sources: Vec<Source> = files_below(&root).into_iter().filter_map(read).collect();
+    assert!(!sources.is_empty(), "no *{suffix} below {}", root.display());
+    sources
+}
+
+fn read(path: &str) -> String {
+    fs::read_to_string(repository_root().join(path)).unwrap_or_else(|error| panic!("{path}: {error}"))
+}
+
+#[track_caller]
+fn assert_none(violations: impl IntoIterator<Item = String>) {
+    let violations: Vec<String> = violations.into_iter().collect();
+    assert!(violations.is_empty(), "\n{}", violations.join("\n"));
+}
+
+#[test]
+fn rust_files_follow_the_conventions() {
+    assert_none(sources(".rs").iter().flat_map(conventions::check_rust));
+}
+
+#[test]
+fn exceptions_name_existing_files() {
+    let stale = conventions::exceptions().filter(|path| !repository_root().join(path).exists());
+    assert_none(stale.map(|path| format!("{path} does not exist")));
+}
+
+#[test]
+fn no_machine_specific_paths() {
+    assert_none(sources("").iter().flat_map(conventions::check_machine_paths));
+}
+
+#[test]
+fn no_executables_are_committed() {
+    let is_elf = |path: &PathBuf| fs::read(path).is_ok_and(|bytes| bytes.starts_with(b"\x7fELF"));
+    let executables = files_below(&repository_root()).into_iter().filter(is_elf);
+    assert_none(executables.map(|path| path.display().to_string()));
+}
+
+#[test]
+fn slow_scenarios_give_a_reason() {
+    let scenario = |source: Source| {
+        let name = source.path.strip_prefix("cluster-tests/scenarios/")?.strip_suffix(".sh")?;
+        (name != "lib" && !name.contains('/')).then(|| (name.to_owned(), source.text.clone()))
+    };
+    let all: Vec<_> = sources(".sh").into_iter().filter_map(scenario).collect();
+    assert_none(scenarios::check(&all, &read("cluster-tests/scenarios/seconds")));
+}
+
+#[test]
+fn no_import_circles() {
+    assert_none(circles::find(&sources(".rs")).iter().map(|circle| circle.join("\n") + "\n"));
+}
+
+#[test]
+fn every_condition_code_is_documented() {
+    let manual = read("docs/conditions.md");
+    let mut codes = Vec::new();
+    for source in sources(".rs").iter().filter(|source| source.path.starts_with("src/")) {
+        for method in source.production_code().split("fn code(&self) -> &'static str {").skip(1) {
+            let body = method.split("\n    }").next().unwrap_or_default();
+            codes.extend(body.split('"').skip(1).step_by(2).map(str::to_owned));
+        }
+    }
+    assert!(codes.len() > 40, "found only {codes:?}");
+    codes.retain(|code| !manual.contains(&format!("`{code}`")));
+    assert_none(codes.iter().map(|code| format!("{code} is missing from docs/conditions.md")));
+}
+
+#[test]
+fn references_to_files_and_headings_resolve() {
+    let code: Vec<Source> = [".rs", ".sh", ".toml"].into_iter().flat_map(sources).collect();
+    let exists = |path: &str| repository_root().join(path).exists();
+    assert_none(documents::check(&documents::Tree { documents: &sources(".md"), code: &code, exists: &exists }));
+}

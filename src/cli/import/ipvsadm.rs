@@ -1,0 +1,221 @@
+//! Parses ipvsadm(8) rules: the output of `-S` or `-L`, input for `-R`, shell scripts and terminal
+//! transcripts. A rule is never skipped silently: it is either parsed or reported as an error.
+
+mod blocks;
+mod line;
+mod options;
+mod program;
+mod rules;
+mod shell;
+mod table;
+mod transcript;
+mod variables;
+
+use lvs_base::text::{Format, characters::visible};
+use lvs_model::{config::cluster::{MAX_SERVERS, MAX_SERVICES}, IpvsSettings, ipvs::TIMEOUTS};
+use lvs_dataplane::kernel::{Family, ServiceKey};
+use blocks::Branch;
+use line::{Addition, Line};
+pub use line::{Names, named_service};
+pub use rules::{Origin, rules};
+use shell::Command;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    ops::ControlFlow,
+    rc::Rc,
+};
+pub use table::Table;
+use transcript::Transcript;
+
+/// Everything extracted from an input file.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Read {
+    pub table: Table,
+    /// Global IPVS settings.
+    pub settings: IpvsSettings,
+    /// Addresses that the script's iptables rules mark for a firewall-mark service.
+    pub marked: BTreeSet<IpAddr>,
+    /// The interfaces on which a script configures addresses.
+    pub interfaces: BTreeMap<IpAddr, String>,
+    /// Skipped commands, each with its position and a description.
+    pub passed_over: Vec<String>,
+    /// Caveats about information that this kind of input lacks.
+    pub warnings: Vec<&'static str>,
+}
+
+/// Maximum number of errors reported, and of skipped commands listed.
+const MAX_LISTED: usize = 100;
+/// Messages quote words of the input, which may be of any length.
+const MAX_MESSAGE_CHARS: usize = 400;
+
+const LIVE_TABLE: &str = "a table from a running director lacks the servers that are down, or has them with weight 0: \
+     compare the result with the configuration of keepalived or ldirectord";
+const TUNNEL_TYPE: &str = "`ipvsadm -L` does not show the type of a tunnel, so ipip is assumed: `ipvsadm -Sn` shows it";
+const OTHER_SYNC: &str =
+    "all directors of a cluster share one sync configuration, but an earlier line sets a different one";
+
+/// Parses `text`, using `file` as its name in messages. A script is not executed: the commands of
+/// its `start` action are read in order, and those other than ipvsadm are skipped.
+///
+/// # Errors
+/// Every invalid rule with its position, or that the file has no rules.
+pub fn read(file: &str, text: &str, names: &Names<'_>) -> Result<Read, Vec<String>> {
+    let transcript = Transcript::of(text).map_err(|(line, why)| vec![format!("{file}:{line}: {why}")])?;
+    let mut reader = Reader { file, ..Reader::default() };
+    match shell::commands(&transcript.script, &mut |command| reader.take(&command, names)) {
+        Ok(()) => reader.merge_arms(),
+        Err(Some((line, why))) => reader.refuse(line, why),
+        Err(None) => {}
+    }
+    if let Some(line) = transcript.commented_rule {
+        reader.pass_over(line, "a comment: if its `#` is root's prompt, remove that from each line");
+    }
+    if reader.problems.is_empty() && !reader.read.table.is_empty() {
+        return Ok(reader.finish(&transcript));
+    }
+    let is_ours = |format: &Format| matches!(format, Format::IpvsListing | Format::IpvsRules | Format::Script);
+    Err(match (Format::guess(text).map(|(_, format)| format).filter(|format| !is_ours(format)), transcript.commented_rule) {
+        (Some(Format::ClusterFile), _) => vec![format!("{file}: this is already a cluster file: pass it to `lvs-agent plan`")],
+        (Some(other), _) => vec![format!("{file}: this is {other}; use the output of `ipvsadm -Sn` on the active director")],
+        _ if !reader.problems.is_empty() => reader.problems,
+        (_, Some(line)) => {
+            vec![format!("{file}:{line}: no rules found: if the `#` here is root's prompt, remove it from each line")]
+        }
+        (_, None) => vec![format!("{file}: no rules found: use the output of `ipvsadm -Sn` on the active director")],
+    })
+}
+
+#[derive(Default)]
+struct Reader<'f> {
+    file: &'f str,
+    read: Read,
+    problems: Vec<String>,
+    /// The rules in `case` arms other than `start`, each with its line and the arm's label.
+    in_arms: Vec<(usize, Rc<str>, Addition)>,
+    marked: BTreeSet<(u32, IpAddr)>,
+    /// Number of rules so far, used to bound memory.
+    rule_count: usize,
+    unlisted: usize,
+    /// Set after an invalid line that may have added a service, to suppress follow-up errors about
+    /// its servers.
+    lacks_service: bool,
+    /// Set if a rule appears without the program name, as in a saved table.
+    has_bare_rules: bool,
+    /// Set if a rule may run later than its position suggests, as in a function. Removals cannot
+    /// then be applied in text order.
+    has_unordered_rules: bool,
+}
+
+impl Reader<'_> {
+    fn take(&mut self, command: &Command, names: &Names<'_>) -> ControlFlow<()> {
+        let Command { line, words, branch, .. } = command;
+        match (line::read(words, names), branch) {
+            (Ok(Line::Add(addition)), _) => {
+                self.rule_count += 1;
+                if self.rule_count > 2 * (MAX_SERVICES + MAX_SERVERS) {
+                    self.refuse(
+                        *line,
+                        &format!("too many rules: the limit is {MAX_SERVICES} services and {MAX_SERVERS} servers"),
+                    );
+                    return ControlFlow::Break(());
+                }
+                self.has_bare_rules |= words[0].starts_with('-');
+                self.has_unordered_rules |= *branch == Branch::Maybe;
+                match branch {
+                    Branch::Always | Branch::Maybe => self.add(*line, addition),
+                    Branch::Action(label) | Branch::Arm(label) => self.in_arms.push((*line, label.clone(), addition)),
+                }
+            }
+            (_, Branch::Action(label)) if !program::hides_rule(words.iter().map(String::as_str)) => {
+                self.pass_over(*line, &format!("`{:.80}` belongs to `{label}`, not to `start`", words[0]));
+            }
+            (Ok(Line::Remove(removal)), Branch::Always) if !self.has_unordered_rules => {
+                table::remove(&mut self.read.table, removal)
+            }
+            (Ok(Line::Remove(_)), _) => {
+                self.pass_over(*line, "a removal whose effect depends on running the script; only its additions are used")
+            }
+            (Ok(Line::Other(what)), _) => {
+                self.marked.extend(program::marked(words));
+                self.read.interfaces.extend(program::placed(words));
+                self.pass_over(*line, &what);
+            }
+            // As in ipvsadm, the last setting wins.
+            (Ok(Line::Timeouts(timeouts)), _) => {
+                let set = TIMEOUTS.into_iter().zip(timeouts).filter(|(_, seconds)| *seconds != 0);
+                self.read.settings.all.extend(set.map(|(name, seconds)| (name.to_owned(), seconds.to_string())));
+            }
+            (Ok(Line::Synchronise(sync)), _) => {
+                if *self.read.settings.sync.get_or_insert_with(|| sync.clone()) != sync {
+                    self.pass_over(*line, OTHER_SYNC);
+                }
+            }
+            (Err(why), _) => {
+                self.lacks_service |= !words.iter().any(|word| word == "-r" || word.starts_with("--real-server"));
+                self.refuse(*line, &why);
+            }
+        }
+        if self.problems.len() < MAX_LISTED { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    }
+
+    fn add(&mut self, line: usize, addition: Addition) {
+        let is_orphan = matches!(&addition, Addition::Dest(key, ..) if !self.read.table.contains_key(key));
+        if !(is_orphan && self.lacks_service)
+            && let Err(why) = table::add(&mut self.read.table, addition)
+        {
+            self.refuse(line, &why);
+        }
+    }
+
+    /// Other `case` arms may repeat the rules. If only such arms have rules, the first arm's are
+    /// used.
+    fn merge_arms(&mut self) {
+        let in_arms = std::mem::take(&mut self.in_arms);
+        let chosen = in_arms.first().filter(|_| self.read.table.is_empty()).map(|(_, label, _)| label.clone());
+        for (line, label, addition) in in_arms {
+            if chosen.as_ref() == Some(&label) {
+                self.add(line, addition);
+            } else if !self.lacks_service && !table::has(&self.read.table, &addition) {
+                let why =
+                    format!("this rule under `{label}` differs from the script's other rules: remove the ones that do not apply");
+                self.refuse(line, &why);
+            }
+        }
+    }
+
+    fn finish(mut self, transcript: &Transcript) -> Read {
+        let Read { table, settings, .. } = &self.read;
+        // Scripts also mark packets for other purposes.
+        let has_service =
+            |(mark, address): &(u32, IpAddr)| table.contains_key(&ServiceKey::Mark { mark: *mark, family: Family::of(address) });
+        // ipvsadm does not save settings, so a file that has any was written by hand.
+        let is_live = self.has_bare_rules && *settings == IpvsSettings::default();
+        self.read.marked = self.marked.into_iter().filter(has_service).map(|(_, address)| address).collect();
+        self.read.warnings.extend(is_live.then_some(LIVE_TABLE));
+        self.read.warnings.extend(transcript.hides_tunnel_type.then_some(TUNNEL_TYPE));
+        self.read.passed_over.extend((self.unlisted > 0).then(|| format!("{} more commands", self.unlisted)));
+        self.read
+    }
+
+    fn refuse(&mut self, line: usize, why: &str) {
+        if self.problems.len() < MAX_LISTED {
+            self.problems.push(self.placed(line, why));
+        }
+    }
+
+    fn pass_over(&mut self, line: usize, what: &str) {
+        if self.read.passed_over.len() < MAX_LISTED {
+            self.read.passed_over.push(self.placed(line, what));
+        } else {
+            self.unlisted += 1;
+        }
+    }
+
+    fn placed(&self, line: usize, message: &str) -> String {
+        format!("{}:{line}: {}", self.file, visible(&format!("{message:.MAX_MESSAGE_CHARS$}")))
+    }
+}
+
+#[cfg(test)]
+mod tests;

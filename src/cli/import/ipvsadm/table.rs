@@ -1,0 +1,51 @@
+//! Applies ipvsadm's commands to a table.
+
+use super::line::{Addition, Removal};
+use lvs_dataplane::kernel::{IpvsService, ServiceKey};
+use std::collections::BTreeMap;
+
+/// The services of a file, with their destinations.
+pub type Table = BTreeMap<ServiceKey, IpvsService>;
+
+/// Whether the table has exactly this rule.
+pub(super) fn has(table: &Table, addition: &Addition) -> bool {
+    match addition {
+        Addition::Service(key, options) => table.get(key).is_some_and(|service| service.options == *options),
+        Addition::Dest(key, dest, to) => table.get(key).is_some_and(|service| service.dests.get(dest) == Some(to)),
+    }
+}
+
+/// Adds a rule. Repeating one changes nothing.
+pub(super) fn add(table: &mut Table, addition: Addition) -> Result<(), String> {
+    match addition {
+        Addition::Service(key, options) => {
+            let service = table.entry(key).or_insert_with(|| IpvsService { options: options.clone(), dests: BTreeMap::new() });
+            if service.options != options {
+                return Err(format!("service {key} already exists with different options"));
+            }
+        }
+        Addition::Dest(key, dest, to) => {
+            let service = table.get_mut(&key).ok_or_else(|| format!("service {key} is not added by an earlier line"))?;
+            if dest.address.is_loopback()
+                && let Some(other) = service.dests.keys().find(|other| other.address.is_loopback() && **other != dest)
+            {
+                return Err(format!(
+                    "{dest} is the director itself, which {key} already has as {other}: remove one of the two lines"
+                ));
+            }
+            if *service.dests.entry(dest).or_insert(to) != to {
+                return Err(format!("destination {dest} of {key} already exists with different options"));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Removes rules. Missing ones are ignored, since scripts often delete before they add.
+pub(super) fn remove(table: &mut Table, removal: Removal) {
+    match removal {
+        Removal::All => table.clear(),
+        Removal::Service(key) => drop(table.remove(&key)),
+        Removal::Dest(key, dest) => drop(table.get_mut(&key).and_then(|service| service.dests.remove(&dest))),
+    }
+}

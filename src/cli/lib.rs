@@ -1,0 +1,35 @@
+//! The command line: argument definitions, commands and pure renderers.
+
+pub mod import;
+pub mod args;
+mod commands;
+pub mod exit;
+pub mod log;
+mod realserver;
+mod render;
+mod terminal;
+
+use lvs_base::text::characters::is_unsafe;
+pub use args::{Args, CliCommand};
+pub use commands::run;
+pub use exit::{CommandFailure, Exit};
+
+/// Prints the help or a usage error, and returns the exit code.
+pub fn wrong_usage(error: &clap::Error) -> std::process::ExitCode {
+    let parsed = <Args as clap::CommandFactory>::command().ignore_errors(true).try_get_matches();
+    if error.use_stderr() && parsed.is_ok_and(|parsed| parsed.subcommand_name() == Some("health")) {
+        return commands::health::wrong_usage(error);
+    }
+    // clap echoes arguments unescaped, including terminal control characters.
+    if error.use_stderr() && std::env::args_os().any(|arg| arg.to_string_lossy().contains(is_unsafe)) {
+        terminal::warn(&error.to_string());
+        return Exit::Invalid.into();
+    }
+    error.exit()
+}
+
+/// Prints a failure on stderr and returns its exit code.
+pub fn fail(failure: &CommandFailure) -> std::process::ExitCode {
+    terminal::complain(failure);
+    failure.exit.into()
+}

@@ -1,0 +1,247 @@
+//! Encodes a node state as gossip keys and values, and parses them. Values are single short lines.
+//! Unknown or invalid entries are skipped.
+//!
+//! | key | value |
+//! |---|---|
+//! | `facts` | JSON of `NodeInfo` |
+//! | `obs/SERVICE/SERVER` | `up\|suspect\|down\|unable\|late FINGERPRINT SINCE_UNIX_MS REASON`; `:WEIGHT` follows the first word if the check reported one |
+//! | `why/SERVICE/SERVER` | typed notes of that observation, if any |
+//! | `up`, `up/BLOCK` | bitmap of the servers that are up and have no `obs` entry |
+//! | `place/VIP` | `yes` or `no WHY` |
+//! | `hold/VIP` | `held EPOCH SINCE_UNIX_MS`, `fallback SINCE_UNIX_MS`, `master PRIORITY SINCE_UNIX_MS`, `backup PRIORITY [MASTER]` or `not-held [WHY]` |
+//! | `fit/VIP` | `FITNESS WHY`, while the director is degraded for the group |
+//! | `off/VIP` | present if an administrator moved the group off this director, which then does not preempt |
+//! | `net` | JSON of [`NodeNetwork`] |
+//! | `vs` | `NAME…`: the IPVS sysctls that exist on a director |
+//! | `lan/INTERFACE` | `MAC NETWORK…` |
+//! | `arp/ADDRESS` | `MAC…` that answer for another node's VIP, unless only the holder does |
+//! | `stale/ADDRESS` | `GATEWAY` that has a stale neighbour entry for this node's VIP |
+//! | `cond/N` | JSON of a condition detected locally |
+//! | `probe/KIND/NAME` | JSON of one part of the `VipProbeReport` |
+//! | `rev` | revision of the cluster configuration |
+//! | `informed` | present once a director knows the health of at least one server |
+//! | `bye` | present while the node is stopping |
+//! | `sig` | `COUNTER SIGNATURE`; written last on every change |
+
+mod conditions;
+mod found_up;
+mod neighbours;
+mod notes;
+mod vip_probes;
+
+use super::view::{Facts, NodeState, NodeView};
+use lvs_model::{Fitness, Holding, LessFit, NodeNetwork, VipName, Weight, state::Target, verdict::{Finding, Observation}};
+use std::collections::BTreeMap;
+
+/// chitchat never splits a value, so one above 65 kB would block all later keys of its node.
+pub const MAX_VALUE_BYTES: usize = 2048;
+/// Limit on keys read per node: one per target, plus a few.
+pub const MAX_KEYS: usize = 20_000;
+/// Limit on the length of a reason, in characters.
+pub const MAX_REASON_CHARS: usize = 160;
+
+/// Announces that the node is stopping.
+pub const BYE: &str = "bye";
+const INFORMED: &str = "informed";
+/// The key of the signature over all others.
+pub const SIGNATURE: &str = "sig";
+
+/// Encodes a node state. Also returns the keys that were dropped because their values are too long.
+pub fn entries(word: &NodeState) -> (BTreeMap<String, String>, Vec<String>) {
+    let facts = serde_json::to_string(&word.facts).expect("node info is serialisable");
+    let mut all = BTreeMap::from([("facts".to_owned(), facts), ("rev".to_owned(), word.revision.to_string())]);
+    all.extend(word.informed.then(|| (INFORMED.to_owned(), String::new())));
+    all.extend(word.observations.iter().map(|(target, seen)| (format!("obs/{target}"), observation_text(seen))));
+    all.extend(word.observations.iter().filter_map(|(target, seen)| Some((format!("why/{target}"), notes::value(seen)?))));
+    all.extend(found_up::entries(&word.found_up));
+    all.extend(word.in_place.iter().map(|(vip, state)| (format!("place/{vip}"), place_text(state))));
+    let why = |vip| word.obstacles.get(vip).map(String::as_str);
+    all.extend(word.holding.iter().map(|(vip, holding)| (format!("hold/{vip}"), hold_text(*holding, why(vip)))));
+    all.extend(word.less_fit.iter().map(|(vip, less)| (format!("fit/{vip}"), fit_text(less))));
+    all.extend(word.moved_off.iter().map(|vip| (format!("off/{vip}"), String::new())));
+    all.extend(word.network.as_ref().map(|network| ("net".to_owned(), network_text(network))));
+    let sysctls = word.network.iter().map(|network| &network.ipvs_sysctls).filter(|names| !names.is_empty());
+    all.extend(sysctls.map(|names| ("vs".to_owned(), names.iter().map(String::as_str).collect::<Vec<_>>().join(" "))));
+    all.extend(neighbours::entries(&word.neighbours));
+    all.extend(vip_probes::entries(&word.vip_probes));
+    all.extend(conditions::entries(&word.conditions));
+    let too_long: Vec<String> = all.iter().filter(|(_, v)| v.len() > MAX_VALUE_BYTES).map(|(key, _)| key.clone()).collect();
+    all.retain(|_, value| value.len() <= MAX_VALUE_BYTES);
+    (all, too_long)
+}
+
+/// A node's parsed entries.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Heard {
+    /// `live` is as reported by the node itself: false only while it is stopping.
+    pub view: NodeView,
+    /// The first unknown or invalid key.
+    pub junk: Option<String>,
+}
+
+/// Parses a node's entries.
+pub fn read<'a>(entries: impl Iterator<Item = (&'a str, &'a str)>) -> Heard {
+    let mut heard = Heard { view: NodeView { live: true, ..NodeView::default() }, junk: None };
+    for (key, value) in entries.take(MAX_KEYS) {
+        let understood = value.len() <= MAX_VALUE_BYTES && read_entry(&mut heard.view, key, value).is_some();
+        if !understood && heard.junk.is_none() {
+            heard.junk = Some(key.chars().take(MAX_REASON_CHARS).collect());
+        }
+    }
+    heard
+}
+
+fn read_entry(view: &mut NodeView, key: &str, value: &str) -> Option<()> {
+    match key.split('/').collect::<Vec<_>>()[..] {
+        ["facts"] => view.facts = Some(serde_json::from_str::<Facts>(value).ok()?),
+        ["rev"] => view.revision = value.parse().ok()?,
+        [BYE] => view.live = false,
+        [INFORMED] => view.informed = true,
+        // Verified before parsing.
+        [SIGNATURE] => {}
+        ["obs", service, server] => {
+            let target = Target { service: service.parse().ok()?, server: server.parse().ok()? };
+            view.observations.insert(target, read_observation(value)?);
+        }
+        ["why", service, server] => {
+            let target = Target { service: service.parse().ok()?, server: server.parse().ok()? };
+            notes::read(view.observations.get_mut(&target)?, value)?;
+        }
+        ["up"] => view.found_up.numbering = found_up::read_numbering(value)?,
+        ["up", block] => {
+            view.found_up.blocks.insert(block.parse().ok()?, found_up::read_block(value)?);
+        }
+        ["place", vip] => {
+            view.in_place.insert(vip.parse::<VipName>().ok()?, read_place(value)?);
+        }
+        ["hold", vip] => {
+            let (vip, (holding, why)) = (vip.parse::<VipName>().ok()?, read_hold(value)?);
+            view.obstacles.extend(why.map(|why| (vip.clone(), why)));
+            view.holding.insert(vip, holding);
+        }
+        ["fit", vip] => {
+            view.less_fit.insert(vip.parse::<VipName>().ok()?, read_fit(value)?);
+        }
+        ["off", vip] => {
+            view.moved_off.insert(vip.parse::<VipName>().ok()?);
+        }
+        ["net"] => {
+            view.network = Some(serde_json::from_str::<NodeNetwork>(value).ok().filter(NodeNetwork::may_be_told)?);
+        }
+        // Sorts after `net`, so the network is already set.
+        ["vs"] => view.network.as_mut()?.ipvs_sysctls = value.split(' ').map(str::to_owned).collect(),
+        [kind @ ("lan" | "arp" | "stale"), of] => neighbours::read_entry(&mut view.neighbours, kind, of, value)?,
+        ["probe", kind, name] => vip_probes::read_entry(&mut view.vip_probes, kind, name, value)?,
+        ["cond", _] => conditions::read_entry(&mut view.conditions, value)?,
+        // A key from a newer version.
+        _ => return None,
+    }
+    Some(())
+}
+
+/// Truncates text to one line that is safe to print on a terminal.
+fn one_line(text: &str) -> String {
+    text.chars().map(|c| if c.is_control() { ' ' } else { c }).take(MAX_REASON_CHARS).collect()
+}
+
+fn observation_text(observation: &Observation) -> String {
+    let Observation { seen, reason, weight, since_unix_ms, fingerprint } = observation;
+    let seen = match seen {
+        Finding::Up => "up",
+        Finding::Suspect => "suspect",
+        Finding::Down => "down",
+        Finding::Unable => "unable",
+        Finding::Late => "late",
+    };
+    let weight = weight.map(|weight| format!(":{}", weight.0)).unwrap_or_default();
+    format!("{seen}{weight} {fingerprint:08x} {since_unix_ms} {}", one_line(&reason.to_string()))
+}
+
+fn read_observation(text: &str) -> Option<Observation> {
+    let mut words = text.splitn(4, ' ');
+    let first = words.next()?;
+    let (seen, weight) = match first.split_once(':') {
+        None => (first, None),
+        Some((seen, weight)) => (seen, Some(Weight(weight.parse().ok()?))),
+    };
+    let seen = match seen {
+        "up" => Finding::Up,
+        "suspect" => Finding::Suspect,
+        "down" => Finding::Down,
+        "unable" => Finding::Unable,
+        "late" => Finding::Late,
+        _ => return None,
+    };
+    let fingerprint = u32::from_str_radix(words.next()?, 16).ok()?;
+    let since_unix_ms = words.next()?.parse().ok()?;
+    Some(Observation { seen, reason: one_line(words.next()?).into(), weight, since_unix_ms, fingerprint })
+}
+
+fn place_text(state: &Result<(), String>) -> String {
+    match state {
+        Ok(()) => "yes".to_owned(),
+        Err(why) => format!("no {}", one_line(why)),
+    }
+}
+
+fn read_place(text: &str) -> Option<Result<(), String>> {
+    match text.split_once(' ') {
+        None if text == "yes" => Some(Ok(())),
+        Some(("no", why)) => Some(Err(one_line(why))),
+        None | Some(_) => None,
+    }
+}
+
+fn hold_text(holding: Holding, why: Option<&str>) -> String {
+    match (holding, why) {
+        (Holding::Held { epoch, since_unix_ms }, _) => format!("held {epoch} {since_unix_ms}"),
+        (Holding::Fallback { since_unix_ms }, _) => format!("fallback {since_unix_ms}"),
+        (Holding::Master { since_unix_ms, priority, .. }, _) => format!("master {priority} {since_unix_ms}"),
+        // An obstacle is reported only for a virtual router that is down.
+        (Holding::Backup { priority, master: None }, _) => format!("backup {priority}"),
+        (Holding::Backup { priority, master: Some(master) }, _) => format!("backup {priority} {master}"),
+        (Holding::NotHeld, None) => "not-held".to_owned(),
+        (Holding::NotHeld, Some(why)) => format!("not-held {}", one_line(why)),
+    }
+}
+
+fn read_hold(text: &str) -> Option<(Holding, Option<String>)> {
+    match text.split_once(' ') {
+        None if text == "not-held" => Some((Holding::NotHeld, None)),
+        Some(("not-held", why)) => Some((Holding::NotHeld, Some(one_line(why)))),
+        Some(("fallback", since)) => Some((Holding::Fallback { since_unix_ms: since.parse().ok()? }, None)),
+        Some(("master", rest)) => {
+            let (priority, since) = rest.split_once(' ')?;
+            Some((Holding::Master { since_unix_ms: since.parse().ok()?, priority: priority.parse().ok()?, rivals: 0 }, None))
+        }
+        Some(("backup", rest)) => {
+            let (priority, master) = match rest.split_once(' ') {
+                Some((priority, master)) => (priority, Some(master.parse().ok()?)),
+                None => (rest, None),
+            };
+            Some((Holding::Backup { priority: priority.parse().ok()?, master }, None))
+        }
+        Some(("held", rest)) => {
+            let (epoch, since) = rest.split_once(' ')?;
+            Some((Holding::Held { epoch: epoch.parse().ok()?, since_unix_ms: since.parse().ok()? }, None))
+        }
+        None | Some(_) => None,
+    }
+}
+
+fn fit_text(LessFit { fitness, why }: &LessFit) -> String {
+    format!("{fitness} {}", one_line(why))
+}
+
+fn read_fit(text: &str) -> Option<LessFit> {
+    let (fitness, why) = text.split_once(' ')?;
+    let fitness = Fitness(fitness.parse().ok()?);
+    (fitness < Fitness::WELL).then(|| LessFit { fitness, why: one_line(why) })
+}
+
+fn network_text(network: &NodeNetwork) -> String {
+    serde_json::to_string(network).expect("a network is serialisable")
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,176 @@
+//! Tests of writing and reading gossip keys.
+
+use super::*;
+use lvs_model::{NeighbourReport, Role, Roles, verdict::{Cause, CertificateEnd, Reason}};
+use proptest::prelude::*;
+
+fn facts() -> Facts {
+    let roles = Roles::new([Role::Director, Role::RealServer]).unwrap();
+    let json = serde_json::json!({ "roles": roles, "addr": "192.0.2.1:7400", "version": "0.1.0", "kernel": ["ip_vs 1.2.1"] });
+    serde_json::from_value(json).unwrap()
+}
+
+prop_compose! {
+    fn some_word()(
+        observations in prop::collection::btree_map(
+            ("[a-z][a-z0-9.-]{0,5}", "[a-z][a-z0-9.-]{0,5}"),
+            (0..5, "[ -~é]{0,60}", prop::option::of(any::<u16>()), any::<u64>(), any::<u32>()),
+            0..6,
+        ),
+        places in prop::collection::btree_map("[a-z]{1,4}", prop::option::of("[ -~]{0,40}"), 0..4),
+        held in prop::collection::btree_map("[a-z]{1,4}", prop::option::of((0..4_u64, any::<u64>())), 0..4),
+        why in prop::option::of("[ -~é]{0,40}"),
+        less_fit in prop::collection::btree_map("[a-z]{1,4}", (0..1000_u16, "[ -~é]{0,40}"), 0..3),
+        moved_off in prop::collection::btree_set("[a-z]{1,4}", 0..3),
+        interfaces in prop::option::of(prop::collection::btree_set("[!-.0-9;-~]{1,15}", 0..20)),
+        found_up in found_up::some(),
+        revision: u64,
+        informed: bool,
+    ) -> NodeState {
+        let seen = [Finding::Up, Finding::Suspect, Finding::Down, Finding::Unable, Finding::Late];
+        let target = |(service, server): (String, String)| Target { service: service.parse().unwrap(), server: server.parse().unwrap() };
+        let holding = |held| match held {
+            Some((0, since_unix_ms)) => Holding::Fallback { since_unix_ms },
+            Some((1, since_unix_ms)) => Holding::Master { since_unix_ms, priority: 150, rivals: 0 },
+            Some((2, since_unix_ms)) => Holding::Backup { priority: 1, master: (since_unix_ms % 2 == 0).then(|| "10.0.0.9".parse().unwrap()) },
+            Some((epoch, since_unix_ms)) => Holding::Held { epoch, since_unix_ms },
+            None => Holding::NotHeld,
+        };
+        let obstacle = |(vip, held): (&String, &Option<_>)| Some((vip.parse().unwrap(), why.clone().filter(|_| held.is_none())?));
+        let obstacles = held.iter().filter_map(obstacle).collect();
+        let less = |(fitness, why)| LessFit { fitness: Fitness(fitness), why };
+        NodeState {
+            obstacles,
+            less_fit: less_fit.into_iter().map(|(vip, of)| (vip.parse().unwrap(), less(of))).collect(),
+            moved_off: moved_off.into_iter().map(|vip| vip.parse().unwrap()).collect(),
+            network: interfaces.map(|interfaces| NodeNetwork { interfaces, ..NodeNetwork::default() }),
+            neighbours: NeighbourReport::default(),
+            vip_probes: Default::default(),
+            conditions: Vec::new(),
+            facts: facts(),
+            observations: observations.into_iter().map(|(on, (i, reason, weight, since_unix_ms, fingerprint))| {
+                (target(on), Observation { seen: seen[i as usize], reason: reason.into(), weight: weight.map(Weight), since_unix_ms, fingerprint })
+            }).collect(),
+            in_place: places.into_iter().map(|(vip, why)| (vip.parse().unwrap(), why.map_or(Ok(()), Err))).collect(),
+            holding: held.into_iter().map(|(vip, held)| (vip.parse().unwrap(), holding(held))).collect(),
+            found_up,
+            revision,
+            informed,
+        }
+    }
+}
+
+fn read_all(entries: &BTreeMap<String, String>) -> Heard {
+    read(entries.iter().map(|(key, value)| (key.as_str(), value.as_str())))
+}
+
+proptest! {
+    #[test]
+    fn node_state_round_trips(word in some_word()) {
+        let (entries, too_long) = entries(&word);
+        prop_assert!(too_long.is_empty());
+        let NodeState { facts, observations, found_up, in_place, holding, obstacles, less_fit, moved_off, network, neighbours, vip_probes, conditions, revision, informed } = word;
+        let facts = Some(facts);
+        let view = NodeView { live: true, returns: 0, facts, observations: observations.into(), found_up: found_up.into(), numbering: None, in_place, holding, obstacles, less_fit, moved_off, network, neighbours, vip_probes, conditions, revision, informed, is_overgrown: false };
+        prop_assert_eq!(read_all(&entries), Heard { view, junk: None });
+    }
+
+    #[test]
+    fn junk_is_skipped_and_reported(key in "[a-z/]{0,12}|obs/[a-z]/[a-z]|place/[a-z]|hold/[a-z]|fit/[a-z]|rev|net|facts", value in "\\PC{0,40}") {
+        let heard = read([(key.as_str(), value.as_str()), ("rev", "7")].into_iter());
+        prop_assert_eq!(heard.view.revision, 7);
+        prop_assert!(heard.junk.is_none_or(|junk| junk == key));
+    }
+}
+
+#[test]
+fn each_kind_of_junk_is_refused() {
+    let long = format!("up 0 0 {}", "x".repeat(MAX_VALUE_BYTES));
+    for (key, value) in [
+        ("obs/web", "up 0 0 ok"),
+        ("obs/web/r1/x", "up 0 0 ok"),
+        ("obs/w+b/r1", "up 0 0 ok"),
+        ("obs/web/r1", "fine 0 0 ok"),
+        ("obs/web/r1", "up 0 -1 ok"),
+        ("obs/web/r1", "up 0 0"),
+        ("up", "many"),
+        ("up/0", "AAAA"),
+        ("up/-1", ""),
+        ("obs/web/r1", "up: 0 0 ok"),
+        ("obs/web/r1", "up:65536 0 0 ok"),
+        ("obs/web/r1", &long),
+        ("place/front", "maybe"),
+        ("hold/front", "held 1"),
+        ("hold/front", "not-heldno"),
+        ("fit/front", "333"),
+        ("fit/front", "1000 well"),
+        ("fit/front", "70000 well"),
+        ("off/fr+nt", ""),
+        ("net", "{}"),
+        ("net", "{\"interfaces\":[\"eth0\\n\"],\"addresses\":[]}"),
+        ("rev", "-1"),
+        ("facts", "{}"),
+        ("news", "1"),
+    ] {
+        let heard = read([(key, value)].into_iter());
+        assert_eq!(heard.junk.as_deref(), Some(key), "{value:.40}");
+        assert_eq!(heard.view, NodeView { live: true, ..NodeView::default() });
+    }
+}
+
+#[test]
+fn ipvs_sysctls_require_the_network_key() {
+    let net = ("net", "{\"interfaces\":[],\"addresses\":[]}");
+    let sysctls = |entries: &[(&str, &str)]| read(entries.iter().copied()).view.network.map(|network| network.ipvs_sysctls);
+    assert_eq!(sysctls(&[net, ("vs", "est_nice sloppy_tcp")]), Some(["est_nice", "sloppy_tcp"].map(str::to_owned).into()));
+    assert_eq!(sysctls(&[("vs", "est_nice")]), None);
+}
+
+#[test]
+fn notes_survive_truncated_reason() {
+    let causes = [Cause::Passed("x".repeat(500)), Cause::Certificate(CertificateEnd::InDays(3)), Cause::NoReturnPath];
+    let reason: Reason = causes.map(Reason::from).into_iter().collect();
+    let said = Observation { seen: Finding::Up, reason, weight: None, since_unix_ms: 5, fingerprint: 6 };
+    let (text, notes) = (observation_text(&said), notes::value(&said).unwrap());
+    let heard = read_all(&[("obs/http/r1".to_owned(), text), ("why/http/r1".to_owned(), notes)].into());
+    assert_eq!(heard.view.observations.values().next().unwrap().reason.notes(), said.reason.notes());
+}
+
+#[test]
+fn oversized_value_is_not_published() {
+    let mut word = NodeState {
+        facts: facts(),
+        observations: BTreeMap::new(),
+        found_up: Default::default(),
+        in_place: BTreeMap::new(),
+        holding: BTreeMap::new(),
+        obstacles: BTreeMap::new(),
+        less_fit: BTreeMap::new(),
+        moved_off: Default::default(),
+        network: None,
+        neighbours: NeighbourReport::default(),
+        vip_probes: Default::default(),
+        conditions: Vec::new(),
+        revision: 3,
+        informed: false,
+    };
+    word.facts.kernel = vec!["x".repeat(MAX_VALUE_BYTES)];
+    let (entries, too_long) = entries(&word);
+    assert_eq!(too_long, ["facts"]);
+    assert_eq!(read_all(&entries).view.revision, 3);
+}
+
+#[test]
+fn reason_is_truncated_to_one_line() {
+    let reason = format!("status \u{1b}[2J\n{}", "x".repeat(3000)).into();
+    let text = observation_text(&Observation { seen: Finding::Down, reason, weight: None, since_unix_ms: 5, fingerprint: 6 });
+    let read = read_observation(&text).unwrap();
+    assert!(
+        read.reason.to_string().starts_with("status  [2J xxx") && read.reason.to_string().chars().count() == MAX_REASON_CHARS
+    );
+}
+
+#[test]
+fn bye_marks_node_not_live() {
+    assert!(!read([(BYE, "")].into_iter()).view.live);
+}

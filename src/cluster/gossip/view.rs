@@ -1,0 +1,339 @@
+//! The state that this node publishes, and its view of all nodes.
+
+pub use super::facts::{Facts, KeyInventory};
+use lvs_model::{shared::Shared, Condition, Holding, LessFitGroups, NeighbourReport, NodeName, NodeNetwork, Obstacles, VipName, VipProbeReport, state::Target, verdict::{FoundUp, Numbering, Observation, ObserverReport, ObserverReports}};
+use lvs_base::clock::BootInstant;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+/// Everything that this node publishes. A missing entry means "unknown", so a removed VIP is
+/// reported explicitly.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct NodeState {
+    pub facts: Facts,
+    /// Health check results, including those for its own servers, except those in the bitmap.
+    pub observations: BTreeMap<Target, Observation>,
+    /// Servers that are up and need no further detail.
+    pub found_up: FoundUp,
+    /// On real servers, per VIP group: whether the VIP is on `lo` with ARP suppressed. `Err` gives
+    /// the reason if not.
+    pub in_place: BTreeMap<VipName, Result<(), String>>,
+    /// On directors: ownership as reported by the guard.
+    pub holding: BTreeMap<VipName, Holding>,
+    /// On directors: why they cannot take groups that they do not hold.
+    pub obstacles: Obstacles,
+    /// On directors: the groups for which they are degraded, and why.
+    pub less_fit: LessFitGroups,
+    /// On directors: groups that an administrator moved away, which they do not preempt for now.
+    pub moved_off: BTreeSet<VipName>,
+    /// Its interfaces and addresses, once known, truncated to the publishable size.
+    pub network: Option<NodeNetwork>,
+    /// Its MAC addresses, and VIPs for which neighbours disagree, truncated likewise.
+    pub neighbours: NeighbourReport,
+    /// The results of probing services through their VIPs.
+    pub vip_probes: VipProbeReport,
+    /// Problems detected on its own machine.
+    pub conditions: Vec<Condition>,
+    /// The configuration revision applied to its kernel.
+    pub revision: u64,
+    /// On directors: the health of at least one server is known, so traffic can be forwarded.
+    pub informed: bool,
+}
+
+/// The view of one node; most fields mirror [`NodeState`]. It is kept, with `live` false, when the
+/// node becomes unreachable.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct NodeView {
+    /// Its heartbeats are arriving.
+    pub live: bool,
+    /// Number of returns after being unreachable for 3 s or more, counting from this agent's
+    /// start.
+    pub returns: usize,
+    /// `None` until its first state has arrived.
+    pub facts: Option<Facts>,
+    /// Health check results. The same allocation is shared while they are unchanged.
+    pub observations: Shared<BTreeMap<Target, Observation>>,
+    /// Servers that are up and have no entry in `observations`.
+    pub found_up: Shared<FoundUp>,
+    /// The index for decoding that bitmap, or `None` if this node does not have it.
+    pub numbering: Option<Arc<Numbering>>,
+    pub in_place: BTreeMap<VipName, Result<(), String>>,
+    pub holding: BTreeMap<VipName, Holding>,
+    pub obstacles: Obstacles,
+    pub less_fit: LessFitGroups,
+    pub moved_off: BTreeSet<VipName>,
+    pub network: Option<NodeNetwork>,
+    pub neighbours: NeighbourReport,
+    pub vip_probes: VipProbeReport,
+    pub conditions: Vec<Condition>,
+    pub revision: u64,
+    pub informed: bool,
+    /// Its state exceeds the size limit, so the view is incomplete.
+    pub is_overgrown: bool,
+}
+
+/// The view of all nodes, including this one.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct ClusterView {
+    pub nodes: BTreeMap<NodeName, NodeView>,
+}
+
+impl ClusterView {
+    /// All nodes' health check results, as input for verdicts.
+    pub fn observer_reports(&self) -> ObserverReports<'_> {
+        let reports = self.nodes.iter().map(|(name, view)| {
+            let found_up = Some((view.numbering.as_deref(), &*view.found_up));
+            (name, ObserverReport { live: view.live, observations: &view.observations, found_up })
+        });
+        reports.collect()
+    }
+
+    /// True if the node last reported that it holds the VIP group.
+    pub fn holds(&self, node: &NodeName, vip: &VipName) -> bool {
+        self.nodes.get(node).and_then(|heard| heard.holding.get(vip)).is_some_and(Holding::is_held)
+    }
+
+    /// Live nodes other than `me`.
+    pub fn others<'a>(&'a self, me: &'a NodeName) -> impl Iterator<Item = (&'a NodeName, &'a NodeView)> {
+        self.nodes.iter().filter(move |(node, heard)| *node != me && heard.live)
+    }
+
+    /// Live nodes other than `me` that hold the VIP group.
+    pub fn other_holders<'a>(&'a self, me: &'a NodeName, vip: &'a VipName) -> impl Iterator<Item = &'a NodeName> {
+        self.others(me).map(|(node, _)| node).filter(move |node| self.holds(node, vip))
+    }
+
+    pub fn is_held_by_another(&self, me: &NodeName, vip: &VipName) -> bool {
+        self.other_holders(me, vip).next().is_some()
+    }
+
+    /// Nodes that were once reachable and no longer are.
+    pub fn silent(&self) -> BTreeSet<NodeName> {
+        self.nodes.iter().filter(|(_, view)| !view.live && view.facts.is_some()).map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Reachable nodes, including this one.
+    pub fn live(&self) -> BTreeSet<NodeName> {
+        self.nodes.iter().filter(|(_, view)| view.live).map(|(name, _)| name.clone()).collect()
+    }
+}
+
+/// One start of a node's agent.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Incarnation {
+    pub node: NodeName,
+    /// Later starts have higher numbers.
+    pub generation: u64,
+    pub view: NodeView,
+}
+
+/// A busy node can be briefly unreachable too. IPVS syncs an active connection again after 4 s, so
+/// a shorter gap loses few connections.
+const LONG_SILENCE: Duration = Duration::from_secs(3);
+
+/// Above the member limit, so nodes are evicted only when names churn.
+const MAX_REMEMBERED: usize = 1000;
+
+/// Builds the cluster view and keeps each node's last state for the life of the agent. chitchat
+/// forgets dead nodes after minutes.
+#[derive(Clone, Debug, Default)]
+pub struct Memory {
+    nodes: BTreeMap<NodeName, NodeView>,
+    /// Each node's latest incarnation seen alive. An earlier one that appears later is a stale
+    /// copy.
+    started: BTreeMap<NodeName, u64>,
+    /// When each unreachable node became so.
+    silent_since: BTreeMap<NodeName, BootInstant>,
+    /// Time of the first view. Nodes not yet seen count as unreachable since then.
+    began: Option<BootInstant>,
+}
+
+impl Memory {
+    /// Merges chitchat's current incarnations and returns the view of all nodes.
+    ///
+    /// Among a node's incarnations a live one wins, even if the clock was set back before it
+    /// started; then the latest. One that has published nothing ranks last, because a restart does
+    /// not retract the previous state.
+    pub fn view(&mut self, heard: impl Iterator<Item = Incarnation>, now: BootInstant) -> ClusterView {
+        let mut best: BTreeMap<NodeName, Incarnation> = BTreeMap::new();
+        for incarnation in heard {
+            if self.started.get(&incarnation.node).is_some_and(|latest| incarnation.generation < *latest) {
+                continue;
+            }
+            let rank = |Incarnation { generation, view, .. }: &Incarnation| {
+                let spoke = view.facts.is_some();
+                (spoke && view.live, spoke, *generation)
+            };
+            match best.get(&incarnation.node) {
+                Some(other) if rank(other) >= rank(&incarnation) => {}
+                Some(_) | None => {
+                    best.insert(incarnation.node.clone(), incarnation);
+                }
+            }
+        }
+        for view in self.nodes.values_mut() {
+            view.live = false;
+        }
+        let began = *self.began.get_or_insert(now);
+        for (node, Incarnation { mut view, generation, .. }) in best {
+            match self.nodes.get(&node) {
+                Some(known) => view.returns = known.returns,
+                None => {
+                    self.silent_since.insert(node.clone(), began);
+                }
+            }
+            if view.live && view.facts.is_some() {
+                self.started.insert(node.clone(), generation);
+            }
+            if view.facts.is_some() || !self.nodes.contains_key(&node) {
+                self.nodes.insert(node, view);
+            }
+        }
+        self.count_returns(now);
+        self.forget();
+        ClusterView { nodes: self.nodes.clone() }
+    }
+
+    fn count_returns(&mut self, now: BootInstant) {
+        for (node, view) in &mut self.nodes {
+            if !view.live {
+                self.silent_since.entry(node.clone()).or_insert(now);
+            } else if self.silent_since.remove(node).is_some_and(|since| now - since >= LONG_SILENCE) {
+                view.returns += 1;
+            }
+        }
+    }
+
+    fn forget(&mut self) {
+        let excess = self.nodes.len().saturating_sub(MAX_REMEMBERED);
+        let silent: Vec<NodeName> =
+            self.nodes.iter().filter(|(_, view)| !view.live).map(|(n, _)| n.clone()).take(excess).collect();
+        for node in silent {
+            self.nodes.remove(&node);
+            self.started.remove(&node);
+            self.silent_since.remove(&node);
+        }
+    }
+
+    /// Drops all other nodes: they have left, or their names now belong to different nodes.
+    pub fn keep(&mut self, kept: impl Fn(&NodeName) -> bool) {
+        self.nodes.retain(|node, _| kept(node));
+        self.started.retain(|node, _| kept(node));
+        self.silent_since.retain(|node, _| kept(node));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use lvs_model::Roles;
+
+    const START: BootInstant = BootInstant::from_boot(Duration::from_secs(100));
+
+    fn heard(node: &str, generation: u64, live: bool, revision: u64) -> Incarnation {
+        let roles = Roles::new([lvs_model::Role::Director]).unwrap();
+        let facts = Facts {
+            roles,
+            addr: "10.0.0.1:7400".parse().unwrap(),
+            version: String::new(),
+            kernel: Vec::new(),
+            holds: KeyInventory::default(),
+            withdrawn: false,
+            lacks_scripts: false,
+            build: Default::default(),
+            replica: Default::default(),
+        };
+        let view = NodeView { live, revision, facts: Some(facts), ..NodeView::default() };
+        Incarnation { node: node.parse().unwrap(), generation, view }
+    }
+
+    fn seen(view: &ClusterView) -> Vec<String> {
+        view.nodes
+            .iter()
+            .map(|(name, view)| format!("{name} {} {}", if view.live { "live" } else { "silent" }, view.revision))
+            .collect()
+    }
+
+    #[test]
+    fn latest_live_incarnation_wins() {
+        for (incarnations, expected) in [
+            (vec![heard("a", 1, true, 10)], "a live 10"),
+            (vec![heard("a", 1, false, 10), heard("a", 2, true, 20)], "a live 20"),
+            (vec![heard("a", 2, true, 20), heard("a", 1, true, 10)], "a live 20"),
+            (vec![heard("a", 1, false, 10), heard("a", 2, false, 20)], "a silent 20"),
+            // The clock was set back before the second start.
+            (vec![heard("a", 9, false, 10), heard("a", 2, true, 20)], "a live 20"),
+        ] {
+            assert_eq!(seen(&Memory::default().view(incarnations.into_iter(), START)), [expected]);
+        }
+    }
+
+    #[test]
+    fn stale_incarnation_is_ignored() {
+        let mut memory = Memory::default();
+        assert_eq!(seen(&memory.view([heard("a", 2, true, 20)].into_iter(), START)), ["a live 20"]);
+        assert_eq!(seen(&memory.view([heard("a", 2, false, 20), heard("a", 1, true, 10)].into_iter(), START)), ["a silent 20"]);
+        // A different node with the same name may start at any number.
+        memory.keep(|_| false);
+        assert_eq!(seen(&memory.view([heard("a", 1, true, 10)].into_iter(), START)), ["a live 10"]);
+    }
+
+    #[test]
+    fn last_state_outlives_chitchat() {
+        let mut memory = Memory::default();
+        memory.view([heard("a", 1, true, 10), heard("b", 1, true, 5)].into_iter(), START);
+        assert_eq!(seen(&memory.view([heard("b", 1, true, 6)].into_iter(), START)), ["a silent 10", "b live 6"]);
+    }
+
+    #[test]
+    fn restarted_node_keeps_state_until_it_publishes() {
+        let mute = |generation| {
+            let mut incarnation = heard("a", generation, true, 0);
+            incarnation.view.facts = None;
+            incarnation
+        };
+        let mut memory = Memory::default();
+        assert_eq!(seen(&memory.view([mute(1)].into_iter(), START)), ["a live 0"]);
+        assert_eq!(seen(&memory.view([heard("a", 1, true, 10)].into_iter(), START)), ["a live 10"]);
+        assert_eq!(seen(&memory.view([heard("a", 1, false, 10), mute(2)].into_iter(), START)), ["a silent 10"]);
+        // chitchat has forgotten the old one by now.
+        assert_eq!(seen(&memory.view([mute(2)].into_iter(), START)), ["a silent 10"]);
+        assert_eq!(seen(&memory.view([heard("a", 2, true, 20)].into_iter(), START)), ["a live 20"]);
+    }
+
+    #[test]
+    fn unreachable_nodes_are_evicted_first() {
+        let mut memory = Memory::default();
+        memory.view((0..MAX_REMEMBERED).map(|i| heard(&format!("n{i:05}"), 1, true, 0)), START);
+        let view = memory.view((0..10).map(|i| heard(&format!("a{i}"), 1, true, 0)), START);
+        assert_eq!((view.nodes.len(), view.live().len()), (MAX_REMEMBERED, 10));
+    }
+
+    #[test]
+    fn only_a_long_gap_counts_as_a_return() {
+        let (mut memory, a) = (Memory::default(), "a".parse::<NodeName>().unwrap());
+        let mut returns = |live, generation, after_ms| {
+            let view = memory.view([heard("a", generation, live, 1)].into_iter(), START + Duration::from_millis(after_ms));
+            view.nodes[&a].returns
+        };
+        assert_eq!([returns(true, 1, 0), returns(true, 1, 9000)], [0, 0], "never unreachable");
+        assert_eq!([returns(false, 1, 10_000), returns(false, 1, 12_900), returns(true, 1, 12_999)], [0, 0, 0]);
+        assert_eq!([returns(false, 1, 20_000), returns(true, 1, 23_000), returns(true, 1, 30_000)], [0, 1, 1]);
+        assert_eq!([returns(false, 1, 40_000), returns(true, 2, 50_000)], [1, 2], "the count survives a restart");
+    }
+
+    #[test]
+    fn late_first_contact_counts_as_a_return() {
+        let mut memory = Memory::default();
+        let mut returns = |nodes: &[&str], after_ms| -> Vec<usize> {
+            let heard = nodes.iter().map(|node| heard(node, 1, true, 1));
+            memory.view(heard, START + Duration::from_millis(after_ms)).nodes.values().map(|node| node.returns).collect()
+        };
+        assert_eq!(returns(&["a"], 0), [0]);
+        assert_eq!(returns(&["a", "b"], 2999), [0, 0]);
+        assert_eq!(returns(&["a", "b", "c"], 3000), [0, 0, 1], "the network came late");
+    }
+}

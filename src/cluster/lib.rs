@@ -1,0 +1,11 @@
+//! Communication and membership between the nodes of a cluster.
+//!
+//! - [`gossip`] spreads each node's state and health check results (chitchat).
+//! - [`rpc`] carries requests between nodes over mutual TLS.
+//! - [`raft`] replicates the cluster state and selects the voters (openraft).
+//! - [`members`] bootstraps a cluster, admits and removes nodes, and renews certificates.
+
+pub mod gossip;
+pub mod members;
+pub mod raft;
+pub mod rpc;

@@ -1,0 +1,172 @@
+//! The leader's decision on a join request, as a pure function of the state.
+
+use super::request::{JoinRefusal, JoinRequest, VerifiedJoin, comma_separated};
+use lvs_transport::certificate::{Certificate, Subject};
+use lvs_model::{NodeId, NodeRecord, Roles, state::{ClusterState, Command, CommandRefusal, Joining, SecurityRefusal, security::TokenUse}};
+use crate::rpc::is_plausible;
+
+/// Maximum age of a signed request, including clock skew. It bounds how long a forwarding member
+/// could replay it.
+const SIGNED_WITHIN_S: u64 = 3600;
+
+pub struct AdmissionInput<'a> {
+    /// The state, including all committed entries.
+    pub state: &'a ClusterState,
+    pub join: &'a VerifiedJoin,
+    /// The requester's certificate, if it presented one directly to this node.
+    pub certificate: Option<&'a Certificate>,
+    /// Tests whether a member is reachable.
+    pub is_heard: &'a dyn Fn(&NodeRecord) -> bool,
+    /// Tests whether a member was admitted recently and has not been seen yet.
+    pub is_awaited: &'a dyn Fn(&NodeRecord) -> bool,
+    pub now_unix_s: u64,
+}
+
+/// A decision to admit the node.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Admission {
+    /// It is already a member with this ID, and nothing has changed.
+    Is(NodeId),
+    /// It becomes a member once this change is committed.
+    Commit(Command),
+}
+
+/// Decides a join request.
+pub fn decide(asked: &AdmissionInput<'_>) -> Result<Admission, JoinRefusal> {
+    let request = asked.join.request();
+    check_form(asked, request)?;
+    if asked.state.security.is_foreign() {
+        check_certificate(asked.certificate, request)?;
+    }
+    if asked.state.security.barred.has(&request.name) {
+        return Err(JoinRefusal::Refused(CommandRefusal::Barred(request.name.clone())));
+    }
+    let namesake = asked.state.nodes.get(&request.name);
+    let returning = match &request.known {
+        Some((_, id)) => Some(returning(namesake, request, *id)?),
+        None => None,
+    };
+    // Only the key proves identity, not the address, and two live nodes cannot share it. A
+    // reachable member has not lost its log, so a request without a log comes from a copy of its
+    // key or machine.
+    let is_another = |record: &NodeRecord| record.key != request.key || record.addr != request.addr;
+    let is_taken = |record: &&NodeRecord| {
+        ((asked.is_heard)(record) && (is_another(record) || request.known.is_none()))
+            || ((asked.is_awaited)(record) && is_another(record))
+    };
+    if let Some(record) = namesake.filter(is_taken) {
+        return Err(JoinRefusal::NameTaken { name: record.name.clone(), addr: record.addr });
+    }
+    let copied = |record: &&NodeRecord| record.key == request.key && record.name != request.name;
+    if let Some(NodeRecord { name, addr, .. }) = asked.state.nodes.values().find(copied) {
+        return Err(JoinRefusal::KeyTaken { name: name.clone(), addr: *addr });
+    }
+    let (roles, token) = entitled(asked, request, namesake)?;
+    if let Some(record) = returning.filter(|record| is_as_it_says(record, request, &roles)) {
+        return Ok(Admission::Is(record.id));
+    }
+    let JoinRequest { name, addr, zone, key, .. } = request.clone();
+    let joining = Joining { name, roles, addr, zone, key, keeps_id: returning.is_some(), token };
+    // Checked again when the entry is applied; this only avoids writing a doomed entry.
+    asked.state.check_joining(&joining).map_err(JoinRefusal::Refused)?;
+    Ok(Admission::Commit(Command::NodeJoined(joining)))
+}
+
+fn is_as_it_says(record: &NodeRecord, request: &JoinRequest, roles: &Roles) -> bool {
+    record.addr == request.addr && record.zone == request.zone && record.roles == *roles
+}
+
+/// Checks that do not depend on the sender.
+fn check_form(asked: &AdmissionInput<'_>, request: &JoinRequest) -> Result<(), JoinRefusal> {
+    let AdmissionInput { state, now_unix_s, .. } = asked;
+    if !is_plausible(request.addr) {
+        return Err(JoinRefusal::Address(request.addr));
+    }
+    if let Some((theirs, _)) = request.known.as_ref().filter(|(theirs, _)| *theirs != state.cluster_id) {
+        let theirs = theirs.chars().take(64).collect();
+        return Err(JoinRefusal::OtherCluster { theirs, ours: state.cluster_id.clone() });
+    }
+    let authorities = &state.security.authorities;
+    let is_ours = match &request.authority {
+        Some(authority) => authorities.trusted.contains_key(authority),
+        None => state.security.is_foreign(),
+    };
+    if !is_ours {
+        return Err(JoinRefusal::OtherAuthority);
+    }
+    if now_unix_s.abs_diff(request.at_unix_s) > SIGNED_WITHIN_S {
+        let s = i128::from(*now_unix_s) - i128::from(request.at_unix_s);
+        return Err(JoinRefusal::Clock { s: i64::try_from(s).unwrap_or(i64::MIN) });
+    }
+    match request.timing.filter(|asked| *asked != state.timing) {
+        Some(asked) => Err(JoinRefusal::Timing { cluster: state.timing, asked }),
+        None => Ok(()),
+    }
+}
+
+/// Finds the member whose log the node has. It must have that member's key too; a log without the
+/// key is a copy.
+fn returning<'a>(namesake: Option<&'a NodeRecord>, request: &JoinRequest, id: NodeId) -> Result<&'a NodeRecord, JoinRefusal> {
+    let record = namesake.filter(|record| record.id == id).ok_or(JoinRefusal::Forgotten { id })?;
+    if record.key == request.key { Ok(record) } else { Err(JoinRefusal::OtherKey { id }) }
+}
+
+/// Authorises the node by its membership, its external certificate or its token. Returns the roles
+/// that it gets.
+fn entitled(
+    asked: &AdmissionInput<'_>,
+    request: &JoinRequest,
+    namesake: Option<&NodeRecord>,
+) -> Result<(Roles, Option<TokenUse>), JoinRefusal> {
+    if asked.state.security.is_foreign() {
+        // The certificate has been checked to cover the roles, which replace any earlier ones.
+        return Ok((request.roles.clone(), None));
+    }
+    match namesake.filter(|record| record.key == request.key) {
+        // A member that rejoins (empty disk or lost response) needs no token and gains no roles.
+        Some(record) => {
+            check_roles(record, request)?;
+            Ok((record.roles.clone(), None))
+        }
+        None => Ok((request.roles.clone(), Some(check_token(asked, request)?))),
+    }
+}
+
+fn check_roles(record: &NodeRecord, request: &JoinRequest) -> Result<(), JoinRefusal> {
+    if request.roles.iter().all(|role| record.roles.has(role)) {
+        return Ok(());
+    }
+    let (has, asked) = (comma_separated(&record.roles), comma_separated(&request.roles));
+    Err(JoinRefusal::Roles { name: record.name.clone(), has, asked })
+}
+
+fn check_token(asked: &AdmissionInput<'_>, request: &JoinRequest) -> Result<TokenUse, JoinRefusal> {
+    let refused = |refusal: SecurityRefusal| JoinRefusal::Refused(CommandRefusal::Security(refusal));
+    let no_token = || JoinRefusal::NoToken { roles: comma_separated(&request.roles) };
+    let id = asked.join.token().ok_or_else(no_token)?;
+    let security = &asked.state.security;
+    let token = security.tokens.get(&id).ok_or_else(|| refused(SecurityRefusal::NoSuchToken(id)))?;
+    // Verify first, so that only the token's holder learns whether it is still valid.
+    if !asked.join.is_by(&token.key) {
+        return Err(JoinRefusal::ForgedToken(id));
+    }
+    let token = TokenUse { id, at_unix_s: asked.now_unix_s };
+    security.check_token(&token, &request.roles).map_err(refused)?;
+    Ok(token)
+}
+
+fn check_certificate(certificate: Option<&Certificate>, request: &JoinRequest) -> Result<(), JoinRefusal> {
+    let subject = certificate.map(|certificate| &certificate.subject).ok_or(JoinRefusal::NoCertificate)?;
+    let (has, fits) = match subject {
+        Subject::Node { name, roles, .. } => {
+            let covers = request.roles.iter().all(|role| roles.has(role));
+            (format!("{name}: {}", comma_separated(roles)), *name == request.name && covers)
+        }
+        Subject::Identity { name, access } => (format!("{name}: {access}"), false),
+    };
+    let asked = format!("{}: {}", request.name, comma_separated(&request.roles));
+    if fits { Ok(()) } else { Err(JoinRefusal::Certificate { has, asked }) }
+}
+
+#[cfg(test)]
+mod tests;

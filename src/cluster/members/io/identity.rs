@@ -1,0 +1,111 @@
+//! `identity.json`, which records this node's cluster, ID and name.
+
+use lvs_base::io::durable::{self, FileFault};
+use lvs_transport::io::files::{self, FileError};
+use lvs_model::{NodeId, NodeName, TimingProfile};
+use crate::{rpc::BootstrapPeer, raft::{MIGRATION_FILES, RejoinHint}};
+use serde::{Deserialize, Serialize};
+use std::path::{Path, PathBuf};
+
+const FILE: &str = files::IDENTITY;
+/// Enough for a thousand bootstrap peers.
+const MAX_BYTES: u64 = 256 << 10;
+
+/// A node's identity. The file is written last when joining, so its presence implies the other
+/// files.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct NodeIdentity {
+    pub cluster_id: String,
+    pub node_id: NodeId,
+    pub name: NodeName,
+    /// The cluster's timing profile, which never changes.
+    pub timing: TimingProfile,
+    /// The members at the time this node joined, trusted until the replicated state arrives.
+    #[serde(default, rename = "met")]
+    pub bootstrap_peers: Vec<BootstrapPeer>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum IdentityError {
+    #[error(transparent)]
+    File(#[from] FileFault),
+    #[error(
+        "{} is damaged; {}",
+        path.display(),
+        RejoinHint(path)
+    )]
+    Damaged {
+        path: PathBuf,
+        #[source]
+        source: serde_json::Error,
+    },
+    /// The keys could not be removed.
+    #[error(transparent)]
+    Keys(#[from] FileError),
+}
+
+impl NodeIdentity {
+    /// Loads the identity from `data_dir`, if the file exists.
+    pub fn load(data_dir: &Path) -> Result<Option<Self>, IdentityError> {
+        let path = data_dir.join(FILE);
+        let Some(bytes) = durable::read(&path, MAX_BYTES)? else { return Ok(None) };
+        serde_json::from_slice(&bytes).map(Some).map_err(|source| IdentityError::Damaged { path: path.clone(), source })
+    }
+
+    /// Writes the identity atomically and durably.
+    pub fn save(&self, data_dir: &Path) -> Result<(), IdentityError> {
+        let mut text = serde_json::to_vec_pretty(self).expect("an identity is serialisable");
+        text.push(b'\n');
+        Ok(durable::write(&data_dir.join(FILE), &text)?)
+    }
+
+    /// Removes the node's identity, log and keys. The identity goes first, so an interrupted
+    /// removal leaves a non-member.
+    ///
+    /// # Errors
+    /// An I/O error. The remaining files may be removed by hand.
+    pub fn forget(data_dir: &Path) -> Result<(), IdentityError> {
+        for file in [FILE, files::RAFT_LOG].into_iter().chain(MIGRATION_FILES) {
+            durable::remove(&data_dir.join(file))?;
+        }
+        files::forget(data_dir)?;
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::fs;
+
+    #[test]
+    fn identity_round_trips_and_damage_is_reported() {
+        let dir = lvs_base::io::scratch::Scratch::new();
+        assert_eq!(NodeIdentity::load(dir.path()).unwrap(), None);
+        let identity = NodeIdentity {
+            cluster_id: "0123456789abcdef".to_owned(),
+            node_id: NodeId(3),
+            name: "d1".parse().unwrap(),
+            timing: TimingProfile::Lan,
+            bootstrap_peers: vec![BootstrapPeer {
+                id: NodeId(1),
+                name: "d0".parse().unwrap(),
+                addr: "192.0.2.1:7946".parse().unwrap(),
+            }],
+        };
+        identity.save(dir.path()).unwrap();
+        assert_eq!(NodeIdentity::load(dir.path()).unwrap(), Some(identity.clone()));
+        let thousand = (1..=1000).map(|id| BootstrapPeer {
+            id: NodeId(id),
+            name: format!("n{id:0>62}").parse().unwrap(),
+            ..identity.bootstrap_peers[0].clone()
+        });
+        let identity = NodeIdentity { bootstrap_peers: thousand.collect(), ..identity };
+        identity.save(dir.path()).unwrap();
+        assert_eq!(NodeIdentity::load(dir.path()).unwrap(), Some(identity), "a large cluster fits");
+        fs::write(dir.path().join(FILE), b"{\"cluster_id\": \"01").unwrap();
+        let error = NodeIdentity::load(dir.path()).unwrap_err();
+        assert!(matches!(error, IdentityError::Damaged { .. }));
+        assert!(error.to_string().contains("identity.json is damaged"), "{error}");
+    }
+}

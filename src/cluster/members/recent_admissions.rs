@@ -1,0 +1,54 @@
+//! Nodes that this leader admitted recently, which count as live until gossip sees them.
+
+use lvs_base::clock::BootInstant;
+use lvs_model::NodeName;
+use crate::raft::Liveness;
+use std::{collections::BTreeMap, time::Duration};
+
+/// For this long, another node that claims the name is rejected.
+const ARRIVING: Duration = Duration::from_secs(30);
+
+/// Admission times by node name.
+#[derive(Debug, Default)]
+pub struct RecentAdmissions(BTreeMap<NodeName, BootInstant>);
+
+impl RecentAdmissions {
+    pub fn note(&mut self, name: &NodeName, now: BootInstant) {
+        self.0.retain(|_, at| now.saturating_since(*at) < ARRIVING);
+        self.0.insert(name.clone(), now);
+    }
+
+    /// True if the node was admitted recently and has not come up and failed since.
+    pub fn has(&self, name: &NodeName, liveness: &Liveness, now: BootInstant) -> bool {
+        let Some(at) = self.0.get(name) else { return false };
+        let is_gone = liveness.fell_silent(name).is_some_and(|since| since > *at);
+        now.saturating_since(*at) < ARRIVING && !is_gone
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn admission_counts_until_failure_or_timeout() {
+        let at = |seconds| BootInstant::from_boot(Duration::from_secs(seconds));
+        let name: NodeName = "a".parse().unwrap();
+        let (mut recent_admissions, mut liveness) = (RecentAdmissions::default(), Liveness::default());
+        let look = |liveness: &mut Liveness, live: bool, seconds| {
+            let live = if live { BTreeSet::from([name.clone()]) } else { BTreeSet::new() };
+            liveness.look([name.clone()].iter(), &live, at(seconds));
+        };
+        // The failure of an earlier node with the same name does not count.
+        look(&mut liveness, true, 1);
+        look(&mut liveness, false, 5);
+        recent_admissions.note(&name, at(10));
+        assert!(recent_admissions.has(&name, &liveness, at(39)));
+        assert!(!recent_admissions.has(&name, &liveness, at(40)));
+        look(&mut liveness, true, 11);
+        look(&mut liveness, false, 15);
+        assert!(!recent_admissions.has(&name, &liveness, at(16)));
+        assert!(!recent_admissions.has(&"b".parse().unwrap(), &liveness, at(16)));
+    }
+}

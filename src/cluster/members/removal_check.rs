@@ -1,0 +1,232 @@
+//! Checks whether a node may be removed or lose the director role, considering the remaining votes,
+//! directors and CA keys.
+
+use crate::gossip::ClusterView;
+use lvs_model::{Fingerprint, NodeId, NodeName, state::ClusterState};
+use std::collections::BTreeSet;
+
+#[derive(Clone, Copy)]
+pub struct RemovalCheck<'a> {
+    pub state: &'a ClusterState,
+    /// Provides reachability and key inventories.
+    pub view: &'a ClusterView,
+    pub voters: &'a BTreeSet<NodeId>,
+}
+
+impl RemovalCheck<'_> {
+    fn is_heard(&self, id: NodeId) -> bool {
+        self.state.node_by_id(id).is_some_and(|node| self.view.nodes.get(&node.name).is_some_and(|heard| heard.live))
+    }
+
+    /// Checks that the remaining voters can revoke the node's vote, which happens after it has
+    /// left.
+    ///
+    /// # Errors
+    /// A message that is printed after "no quorum:".
+    pub fn votes_suffice_without(&self, gone: NodeId) -> Result<(), String> {
+        if !self.voters.contains(&gone) {
+            return Ok(());
+        }
+        let others: Vec<NodeId> = self.voters.iter().copied().filter(|id| *id != gone).collect();
+        let (wanted, there) = match others.len() {
+            // A sole voter passes its vote to any other member.
+            0 => (1, self.state.nodes.values().filter(|node| node.id != gone && self.is_heard(node.id)).count()),
+            others_vote => (others_vote / 2 + 1, others.iter().filter(|id| self.is_heard(**id)).count()),
+        };
+        if there >= wanted {
+            return Ok(());
+        }
+        Err(format!(
+            "without that node only {there} of the {wanted} voters needed are reachable: bring others back first, or try again shortly if one is still leaving"
+        ))
+    }
+
+    /// The reachable directors that have this CA's private key.
+    pub fn signers(&self, ca: Fingerprint) -> BTreeSet<&NodeName> {
+        let live = self.view.nodes.iter().filter(|(_, node)| node.live);
+        let signs = live.filter(|(_, node)| node.facts.as_ref().is_some_and(|facts| facts.holds.signs.contains(&ca)));
+        signs.map(|(name, _)| name).filter(|name| self.state.is_director(name)).collect()
+    }
+
+    /// Refuses to remove the last director, or the last one with the CA key. Without them nothing
+    /// can be changed, or no certificate issued.
+    ///
+    /// # Errors
+    /// A message that says what would be lost and what to do first.
+    pub fn is_directed_without(&self, gone: &NodeName) -> Result<(), String> {
+        let others = self.state.nodes.keys().filter(|name| *name != gone);
+        if !self.state.is_director(gone) || others.clone().next().is_none() {
+            return Ok(());
+        }
+        let todo = if self.state.security.is_foreign() {
+            "join another node whose certificate has lvs-director, or remove the other nodes first"
+        } else {
+            "make another node a director too (`lvs-agent node set-roles NAME --roles` with its current roles plus director, or join a new one), or remove the other nodes first"
+        };
+        if !others.clone().any(|name| self.state.is_director(name)) {
+            return Err(format!("{gone} is the only director, and the cluster cannot work without one: {todo}"));
+        }
+        let Some(issuing) = self.state.security.authorities.issuing else { return Ok(()) };
+        let signers = self.signers(issuing);
+        if signers.contains(gone) && signers.len() == 1 {
+            return Err(format!(
+                "among the reachable directors, only {gone} has the CA key, which would be lost: wait until another has fetched it, {todo}"
+            ));
+        }
+        Ok(())
+    }
+
+    /// Describes what a permitted removal destroys: the whole cluster with its only node, or all
+    /// service with its last reachable director.
+    pub fn lost_with(&self, gone: &NodeName) -> Option<String> {
+        let ClusterState { nodes, rules, security, cluster_id, .. } = self.state;
+        if nodes.keys().eq([gone]) {
+            let (vips, services) = (rules.vips.len(), rules.services.len());
+            let rules = match vips + services {
+                0 => String::new(),
+                _ => format!("its configuration ({vips} in [[vip]], {services} in [[service]]; save it with `lvs-agent export`), "),
+            };
+            let ca = if security.is_foreign() { "" } else { ", its CA key, its tokens and remote identities" };
+            return Some(format!(
+                "{gone} is the only node of cluster {cluster_id}, which ends with it: {rules}its log{ca} will be lost permanently"
+            ));
+        }
+        let others: Vec<&NodeName> = nodes.keys().filter(|name| *name != gone && self.state.is_director(name)).collect();
+        let is_heard = |name: &&NodeName| nodes.get(*name).is_some_and(|node| self.is_heard(node.id));
+        if !self.state.is_director(gone) || others.iter().any(is_heard) {
+            return None;
+        }
+        let names: Vec<&str> = others.iter().map(|name| name.as_str()).collect();
+        Some(format!(
+            "{gone} is the last reachable director: until {} is back, the VIPs are down and the cluster cannot be changed",
+            names.join(" or ")
+        ))
+    }
+
+    /// Returns the upcoming CA if no reachable member has its key, so that the rotation cannot
+    /// finish. `me_has` tests for the key on this node.
+    pub fn lost_upcoming(&self, me_has: impl Fn(&[u8]) -> bool) -> Option<Fingerprint> {
+        let authorities = &self.state.security.authorities;
+        let upcoming = authorities.upcoming.filter(|ca| self.signers(*ca).is_empty())?;
+        authorities.trusted.get(&upcoming).is_none_or(|der| !me_has(der)).then_some(upcoming)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::gossip::{Facts, KeyInventory, NodeView};
+    use lvs_model::state::{Command, SecurityChange, fixture::{cluster, name}};
+
+    const CA: Fingerprint = Fingerprint([1; 32]);
+    const NEXT: Fingerprint = Fingerprint([2; 32]);
+
+    /// A view in which the first list of nodes is reachable and the second has CA keys.
+    fn view(state: &ClusterState, heard: &[&str], signs: &[(&str, Fingerprint)]) -> ClusterView {
+        let nodes = state.nodes.values().filter(|node| heard.contains(&node.name.as_str())).map(|node| {
+            let has = signs.iter().filter(|(who, _)| *who == node.name.as_str()).map(|(_, ca)| *ca);
+            let holds = KeyInventory { signs: has.collect(), ..KeyInventory::default() };
+            let facts = Facts {
+                roles: node.roles.clone(),
+                addr: node.addr,
+                version: String::new(),
+                kernel: Vec::new(),
+                holds,
+                withdrawn: false,
+                lacks_scripts: false,
+                build: Default::default(),
+                replica: Default::default(),
+            };
+            (node.name.clone(), NodeView { live: true, facts: Some(facts), ..NodeView::default() })
+        });
+        ClusterView { nodes: nodes.collect() }
+    }
+
+    const ALL: [&str; 4] = ["d1", "d2", "r1", "r2"];
+
+    fn voters(ids: &[u64]) -> BTreeSet<NodeId> {
+        ids.iter().copied().map(NodeId).collect()
+    }
+
+    #[test]
+    fn remaining_voters_need_a_reachable_majority() {
+        let (state, three) = (cluster(), voters(&[1, 2, 3]));
+        let ask = |heard: &[&str], gone: u64| {
+            let view = view(&state, heard, &[]);
+            RemovalCheck { state: &state, view: &view, voters: &three }.votes_suffice_without(NodeId(gone))
+        };
+        assert_eq!(ask(&ALL, 1), Ok(()));
+        assert_eq!(ask(&["d1", "d2"], 4), Ok(()), "it does not vote");
+        assert!(ask(&["d1", "d2"], 1).unwrap_err().starts_with("without that node only 1 of the 2 voters"));
+    }
+
+    #[test]
+    fn sole_voter_needs_a_reachable_successor() {
+        let (mut state, one) = (cluster(), voters(&[1]));
+        ["r1", "r2"].iter().for_each(|gone| drop(state.apply(&Command::NodeLeft(name(gone)))));
+        let ask = |heard: &[&str]| {
+            let view = view(&state, heard, &[]);
+            RemovalCheck { state: &state, view: &view, voters: &one }.votes_suffice_without(NodeId(1))
+        };
+        assert_eq!(ask(&["d1", "d2"]), Ok(()), "the founder of a two-node cluster can be removed");
+        assert!(ask(&["d1"]).is_err());
+    }
+
+    #[test]
+    fn last_director_and_last_ca_key_are_protected() {
+        let mut state = cluster();
+        state.security.authorities.issuing = Some(CA);
+        let ask = |state: &ClusterState, heard: &[&str], signs: &[&str], gone: &str| {
+            let signs: Vec<_> = signs.iter().map(|who| (*who, CA)).collect();
+            let (view, voters) = (view(state, heard, &signs), voters(&[1, 2, 3]));
+            RemovalCheck { state, view: &view, voters: &voters }.is_directed_without(&name(gone))
+        };
+        assert_eq!(ask(&state, &ALL, &["d1", "d2"], "d1"), Ok(()));
+        assert_eq!(ask(&state, &ALL, &["d1"], "d2"), Ok(()));
+        assert_eq!(ask(&state, &ALL, &["d1"], "r1"), Ok(()));
+        assert!(ask(&state, &ALL, &["d1"], "d1").unwrap_err().contains("only d1 has the CA key"));
+        assert!(ask(&state, &["d1", "r1", "r2"], &["d1", "d2"], "d1").is_err(), "d2 is unreachable");
+        assert_eq!(ask(&state, &["d1"], &["d1"], "d2"), Ok(()), "a dead node's key is already lost");
+        assert_eq!(ask(&state, &ALL, &[], "d1"), Ok(()), "no director has the key, so nothing is lost");
+        state.apply(&Command::NodeLeft(name("d2"))).unwrap();
+        assert!(ask(&state, &ALL, &["d1"], "d1").unwrap_err().contains("d1 is the only director"));
+        ["r1", "r2"].iter().for_each(|gone| drop(state.apply(&Command::NodeLeft(name(gone)))));
+        assert_eq!(ask(&state, &ALL, &["d1"], "d1"), Ok(()), "it is alone");
+    }
+
+    #[test]
+    fn losing_last_node_or_director_is_described() {
+        let mut state = cluster();
+        let ask = |state: &ClusterState, heard: &[&str], gone: &str| {
+            let (view, voters) = (view(state, heard, &[]), voters(&[1]));
+            RemovalCheck { state, view: &view, voters: &voters }.lost_with(&name(gone))
+        };
+        assert_eq!(ask(&state, &ALL, "d1"), None, "d2 remains");
+        assert_eq!(ask(&state, &["d1", "r1", "r2"], "r1"), None, "it is not a director");
+        let last = ask(&state, &["d1", "r1", "r2"], "d1").unwrap();
+        assert!(last.starts_with("d1 is the last reachable director: until d2 is back"), "{last}");
+        ["d2", "r1", "r2"].iter().for_each(|gone| drop(state.apply(&Command::NodeLeft(name(gone)))));
+        let alone = ask(&state, &["d1"], "d1").unwrap();
+        assert!(
+            alone.starts_with(&format!("d1 is the only node of cluster {}, which ends with it", state.cluster_id)),
+            "{alone}"
+        );
+        assert!(alone.contains("save it with `lvs-agent export`") && alone.ends_with("will be lost permanently"), "{alone}");
+    }
+
+    #[test]
+    fn upcoming_ca_without_key_is_lost() {
+        let mut state = cluster();
+        state.security.authorities.issuing = Some(CA);
+        let ask = |state: &ClusterState, signs: &[(&str, Fingerprint)], me_has: bool| {
+            let (view, voters) = (view(state, &["d1", "r1"], signs), voters(&[1]));
+            RemovalCheck { state, view: &view, voters: &voters }.lost_upcoming(|_| me_has)
+        };
+        assert_eq!(ask(&state, &[], false), None, "there is none");
+        let added = SecurityChange::AuthorityAdded { fingerprint: NEXT, der: vec![2] };
+        state.apply(&Command::Security(added)).unwrap();
+        assert_eq!(ask(&state, &[("d1", NEXT)], false), None);
+        assert_eq!(ask(&state, &[("d1", CA)], true), None, "this node has the key but has not reported it yet");
+        assert_eq!(ask(&state, &[("d1", CA), ("d2", NEXT)], false), Some(NEXT), "d2 is unreachable");
+    }
+}

@@ -1,0 +1,56 @@
+//! Sends the leader's heartbeats. This replaces openraft's ticker, which would wake five times per
+//! heartbeat.
+
+use super::{
+    backing::{Backing, is_backed},
+    recipients::Recipients,
+    task::RaftNode,
+    timing::BEATS_TO_LEARNERS,
+};
+use lvs_model::NodeId;
+use openraft::{ServerState, async_runtime::WatchReceiver};
+use std::collections::BTreeSet;
+use tokio::time::{MissedTickBehavior, interval};
+use tokio_util::sync::CancellationToken;
+
+/// Triggers heartbeats while this node leads, and updates their recipients and quorum flag.
+pub async fn run(node: RaftNode, (recipients, backing): (Recipients, Backing), shutdown: CancellationToken) {
+    let mut server = node.raft().server_metrics();
+    let mut clock = interval(node.timing().heartbeat);
+    clock.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut sent = 0_u32;
+    loop {
+        if led_voters(&node).is_none() {
+            // If it leads again, a majority will have elected it.
+            backing.set(true);
+            tokio::select! {
+                // Both arms are cancel-safe.
+                () = shutdown.cancelled() => return,
+                // openraft has stopped, which the fault watcher reports.
+                changed = server.changed() => if changed.is_err() { return shutdown.cancelled().await },
+            }
+            sent = 0;
+            clock.reset_immediately();
+            continue;
+        }
+        tokio::select! {
+            // Both arms are cancel-safe.
+            () = shutdown.cancelled() => return,
+            _ = clock.tick() => {}
+        }
+        let Some(voters) = led_voters(&node) else { continue };
+        let is_news = backing.set(is_backed(node.is_leader_with_quorum(), node.timing().heartbeat * sent, node.timing()));
+        recipients.set((!is_news && !sent.is_multiple_of(BEATS_TO_LEARNERS)).then_some(voters));
+        sent = sent.wrapping_add(1);
+        // The fault watcher reports a stopped Raft.
+        let _ = node.raft().trigger().heartbeat().await;
+    }
+}
+
+/// If this node leads, the voters of both the newest and the committed membership.
+fn led_voters(node: &RaftNode) -> Option<BTreeSet<NodeId>> {
+    let metrics = node.raft().server_metrics();
+    let metrics = metrics.borrow_watched();
+    let voters = metrics.membership_config.voter_ids().chain(metrics.committed_membership_config.voter_ids());
+    (metrics.state == ServerState::Leader).then(|| voters.map(NodeId).collect())
+}

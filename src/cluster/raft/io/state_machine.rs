@@ -1,0 +1,290 @@
+//! openraft's state machine: applies committed changes, publishes the state, and builds and
+//! installs snapshots.
+
+use super::{disk::StoredSnapshot, log_store::LogStore};
+use lvs_base::clock::thread_cpu_us;
+use lvs_model::{codec::{self, CodecError}, packed, Event, NodeId, state::{Before, ClusterState, Command}};
+use crate::{rpc::Published, raft::{message::MAX_SNAPSHOT_BYTES, types::{AppliedEntry, Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig}}};
+use futures_util::{Stream, TryStreamExt};
+use openraft::{
+    EntryPayload, OptionalSend,
+    alias::SnapshotOf,
+    entry::RaftEntry,
+    storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine, Snapshot},
+};
+use ring::digest::{Context, SHA256};
+use std::{
+    io,
+    sync::{Arc, Mutex},
+};
+use tokio::sync::{broadcast, watch};
+
+/// The snapshot version at level 1. It rises with the level.
+pub const VERSION: u16 = 14;
+/// Capacity of the event channel, in chunks. Many are applied at once at startup; the oldest are
+/// dropped.
+const EVENTS: usize = 64;
+/// Entries applied per publication. Each publication copies the state if a reader still holds the
+/// last one.
+const CHUNK: usize = 64;
+
+/// True if this version can install the snapshot. Check first: openraft stops permanently on a bad
+/// one.
+pub fn is_readable(data: &[u8]) -> bool {
+    decode(data).is_ok()
+}
+
+/// Encodes a snapshot at the state's own level.
+pub fn encode(state: &ClusterState) -> Result<Vec<u8>, CodecError> {
+    packed::pack_at(&(state.level.format(VERSION), state), state.level, MAX_SNAPSHOT_BYTES)
+}
+
+/// Decodes a snapshot of any supported level.
+pub fn decode(data: &[u8]) -> io::Result<ClusterState> {
+    let (version, state): (u16, ClusterState) = packed::unpack(data, MAX_SNAPSHOT_BYTES).map_err(io::Error::other)?;
+    let level = packed::level_of(data);
+    if version != level.format(VERSION) || state.level != level {
+        return Err(io::Error::other(format!("the snapshot has version {version}, which does not match level {level}")));
+    }
+    Ok(state)
+}
+
+/// The state with its log position and membership.
+#[derive(Debug, Default)]
+pub struct AppliedState {
+    pub(in crate::raft) meta: SnapshotMeta,
+    /// The last change to the configuration or to drains since the snapshot.
+    pub(in crate::raft) last_change: Option<LogId>,
+    pub state: Arc<ClusterState>,
+}
+
+impl AppliedState {
+    /// The index of the last applied entry.
+    pub fn index(&self) -> u64 {
+        self.meta.last_log_id.map_or(0, |id| id.index)
+    }
+
+    /// Encodes the state as a snapshot. Fails if it is too long.
+    pub fn encode(&self) -> Result<Vec<u8>, CodecError> {
+        encode(&self.state)
+    }
+
+    /// A hash of the state. Builds agree on it, since they encode the state alike at its level.
+    pub fn hash(&self) -> Option<u64> {
+        let mut hasher = io::BufWriter::new(Hasher(Context::new(&SHA256)));
+        codec::write_at(&*self.state, self.state.level, &mut hasher).ok()?;
+        let digest = hasher.into_inner().ok()?.0.finish();
+        digest.as_ref().first_chunk().map(|bytes| u64::from_be_bytes(*bytes))
+    }
+}
+
+struct Hasher(Context);
+
+impl io::Write for Hasher {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.update(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// The replicated state and its snapshots.
+pub struct StateMachine {
+    applied: Option<LogId>,
+    last_change: Option<LogId>,
+    membership: StoredMembership,
+    state: Arc<ClusterState>,
+    first: watch::Sender<Arc<ClusterState>>,
+    publish: watch::Sender<Published>,
+    whole: watch::Sender<Arc<AppliedState>>,
+    events: broadcast::Sender<Arc<Vec<Event>>>,
+    snapshots: Snapshots,
+}
+
+/// Saves snapshots to disk and caches the newest.
+#[derive(Clone)]
+struct Snapshots {
+    log: LogStore,
+    newest: Arc<Mutex<Option<StoredSnapshot>>>,
+}
+
+impl Snapshots {
+    async fn save(&self, snapshot: StoredSnapshot) -> io::Result<()> {
+        self.log.save_snapshot(&snapshot).await?;
+        let mut newest = self.newest.lock().expect("the lock is not poisoned");
+        let older = newest.as_ref().is_none_or(|newest| newest.meta.last_log_id <= snapshot.meta.last_log_id);
+        if older {
+            *newest = Some(snapshot);
+        }
+        Ok(())
+    }
+}
+
+impl StateMachine {
+    /// Starts with an empty state. openraft then installs the stored snapshot and applies the
+    /// committed entries.
+    pub fn new(log: LogStore, stored: Option<StoredSnapshot>) -> (Self, watch::Receiver<Published>) {
+        let (publish, published) = watch::channel(Published::default());
+        let (events, _) = broadcast::channel(EVENTS);
+        let snapshots = Snapshots { log, newest: Arc::new(Mutex::new(stored)) };
+        let membership = StoredMembership::default();
+        let (first, whole) = Default::default();
+        (
+            Self {
+                applied: None,
+                last_change: None,
+                membership,
+                state: Arc::default(),
+                first,
+                publish,
+                whole,
+                events,
+                snapshots,
+            },
+            published,
+        )
+    }
+
+    /// A separate channel for the one task that must run first after a change. Tasks run in the
+    /// order in which they are woken, and a shared `watch` wakes its receivers in any order.
+    pub fn first_state(&self) -> watch::Receiver<Arc<ClusterState>> {
+        self.first.subscribe()
+    }
+
+    /// The state with its log position.
+    pub fn whole_state(&self) -> watch::Receiver<Arc<AppliedState>> {
+        self.whole.subscribe()
+    }
+
+    fn meta(&self) -> SnapshotMeta {
+        SnapshotMeta { last_log_id: self.applied, last_membership: self.membership.clone() }
+    }
+
+    /// Events from entries applied from now on. A slow receiver misses the oldest.
+    pub fn events(&self) -> broadcast::Receiver<Arc<Vec<Event>>> {
+        self.events.subscribe()
+    }
+
+    /// Applies an entry and appends its events to `events`.
+    fn apply_entry(&mut self, entry: Entry, events: &mut Vec<Event>) -> Result<AppliedEntry, CodecError> {
+        let id = entry.log_id();
+        self.applied = Some(id);
+        let before = self.state.revision;
+        let result = match entry.payload {
+            EntryPayload::Blank => Ok(None),
+            EntryPayload::Normal(packed) => {
+                let change = packed.command()?;
+                if matches!(
+                    change,
+                    Command::Apply { .. } | Command::Edit { .. } | Command::Maintenance { .. } | Command::NodeMaintenance { .. }
+                ) {
+                    self.last_change = Some(id);
+                }
+                let before = Before::of(&self.state, &change);
+                let unix_s = packed.origin().map_or(0, |origin| origin.unix_ms / 1000);
+                let result = Arc::make_mut(&mut self.state).apply_at(&change, unix_s);
+                if let (Ok(_), Some(origin)) = (&result, packed.origin()) {
+                    events.extend(before.events(&self.state, id.index, origin));
+                }
+                tracing::debug!(index = id.index, %change, refused = ?result.as_ref().err(), cpu_us = thread_cpu_us(), "change applied");
+                result
+            }
+            EntryPayload::Membership(membership) => {
+                self.membership = StoredMembership::new(Some(id), membership);
+                Ok(None)
+            }
+        };
+        let revision = self.state.revision;
+        Ok(AppliedEntry { index: id.index, revision, changed: revision != before, result })
+    }
+
+    fn publish(&self) {
+        self.first.send_if_modified(|first| {
+            let is_news = !Arc::ptr_eq(first, &self.state);
+            *first = self.state.clone();
+            is_news
+        });
+        let applied = self.applied.as_ref().map_or(0, |id| id.index);
+        let voters = self.membership.membership().voter_ids().map(NodeId).collect();
+        self.publish.send_replace(Published { state: self.state.clone(), applied, voters });
+        self.whole.send_replace(Arc::new(AppliedState {
+            meta: self.meta(),
+            last_change: self.last_change,
+            state: self.state.clone(),
+        }));
+    }
+}
+
+impl RaftStateMachine<TypeConfig> for StateMachine {
+    type SnapshotData = Vec<u8>;
+    type SnapshotBuilder = StateSnapshotBuilder;
+
+    async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
+        Ok((self.applied, self.membership.clone()))
+    }
+
+    async fn apply<S>(&mut self, entries: S) -> Result<(), io::Error>
+    where
+        S: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + OptionalSend,
+    {
+        let mut chunks = entries.try_ready_chunks(CHUNK);
+        while let Some(chunk) = chunks.try_next().await.map_err(|error| error.1)? {
+            let (mut results, mut events) = (Vec::with_capacity(chunk.len()), Vec::new());
+            for (entry, responder) in chunk {
+                results.push((self.apply_entry(entry, &mut events).map_err(io::Error::other)?, responder));
+            }
+            // Publish before responding and before sending events, so that the kernel is updated
+            // first.
+            self.publish();
+            if !events.is_empty() {
+                // There may be no receiver.
+                let _ = self.events.send(Arc::new(events));
+            }
+            for (result, responder) in results {
+                if let Some(responder) = responder {
+                    responder.send(result);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn get_snapshot_builder(&mut self) -> StateSnapshotBuilder {
+        StateSnapshotBuilder { meta: self.meta(), state: self.state.clone(), snapshots: self.snapshots.clone() }
+    }
+
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta, data: Vec<u8>) -> Result<(), io::Error> {
+        let state = decode(&data)?;
+        self.snapshots.save(StoredSnapshot { meta: meta.clone(), data }).await?;
+        (self.applied, self.last_change) = (meta.last_log_id, None);
+        self.membership = meta.last_membership.clone();
+        self.state = Arc::new(state.restored());
+        self.publish();
+        Ok(())
+    }
+
+    async fn get_current_snapshot(&mut self) -> Result<Option<SnapshotOf<TypeConfig, Vec<u8>>>, io::Error> {
+        let newest = self.snapshots.newest.lock().expect("the lock is not poisoned").clone();
+        Ok(newest.map(|snapshot| Snapshot { meta: snapshot.meta, snapshot: snapshot.data }))
+    }
+}
+
+/// Builds a snapshot of a state.
+pub struct StateSnapshotBuilder {
+    meta: SnapshotMeta,
+    state: Arc<ClusterState>,
+    snapshots: Snapshots,
+}
+
+impl RaftSnapshotBuilder<TypeConfig> for StateSnapshotBuilder {
+    type SnapshotData = Vec<u8>;
+
+    async fn build_snapshot(&mut self) -> Result<SnapshotOf<TypeConfig, Vec<u8>>, io::Error> {
+        let data = encode(&self.state).map_err(io::Error::other)?;
+        self.snapshots.save(StoredSnapshot { meta: self.meta.clone(), data: data.clone() }).await?;
+        Ok(Snapshot { meta: self.meta.clone(), snapshot: data })
+    }
+}

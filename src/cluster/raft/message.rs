@@ -1,0 +1,168 @@
+//! Raft's RPC types: protocol messages, proposals, and queries for voters and state.
+
+use super::packed_command::{MAX_CHANGE_BYTES, PackedCommand};
+use super::types::{AppliedEntry, LogId, SnapshotMeta, TypeConfig, Vote};
+use super::wire;
+use lvs_model::NodeId;
+use crate::rpc::{Ask, Topic, question::MAX_QUESTION_BYTES};
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest,
+    VoteResponse,
+};
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    net::SocketAddr,
+};
+
+/// Size limit of a log entry, including its log ID.
+pub const MAX_ENTRY_BYTES: usize = MAX_CHANGE_BYTES + (64 << 10);
+/// Size limit of a compressed snapshot.
+pub const MAX_SNAPSHOT_BYTES: usize = 32 << 20;
+/// Approximate batch size for replication. A larger entry is sent alone.
+pub const APPEND_BYTES: usize = 2 << 20;
+/// A snapshot and its metadata must fit in one request.
+const _: () = assert!(MAX_SNAPSHOT_BYTES + (64 << 10) <= MAX_QUESTION_BYTES);
+
+/// A Raft protocol message.
+#[derive(Serialize, Deserialize)]
+pub enum RaftRequest {
+    /// Entries, or a heartbeat.
+    Append {
+        #[serde(with = "wire")]
+        request: AppendEntriesRequest<TypeConfig>,
+        /// The leader has a quorum.
+        is_backed: bool,
+    },
+    Vote(#[serde(with = "wire")] VoteRequest<TypeConfig>),
+    PreVote(#[serde(with = "wire")] VoteRequest<TypeConfig>),
+    Snapshot {
+        /// The leader's vote.
+        #[serde(with = "wire")]
+        vote: Vote,
+        /// The leader has a quorum.
+        is_backed: bool,
+        #[serde(with = "wire")]
+        meta: SnapshotMeta,
+        #[serde(with = "serde_bytes")]
+        data: Vec<u8>,
+    },
+    /// Asks the receiver to take over as leader.
+    Transfer(#[serde(with = "wire")] TransferLeaderRequest<TypeConfig>),
+}
+
+impl RaftRequest {
+    /// The leader or candidate that the message claims to come from.
+    pub fn speaks_for(&self) -> NodeId {
+        NodeId(match self {
+            RaftRequest::Append { request, .. } => request.vote.leader_id.node_id,
+            RaftRequest::Vote(request) | RaftRequest::PreVote(request) => request.vote.leader_id.node_id,
+            RaftRequest::Snapshot { vote, .. } => vote.leader_id.node_id,
+            RaftRequest::Transfer(request) => request.from_leader().leader_id.node_id,
+        })
+    }
+}
+
+impl Ask for RaftRequest {
+    const TOPIC: Topic = Topic::Raft;
+    type Answer = RaftAnswer;
+}
+
+/// The response to a [`RaftRequest`].
+#[derive(Serialize, Deserialize)]
+pub enum RaftAnswer {
+    Append(#[serde(with = "wire")] AppendEntriesResponse<TypeConfig>),
+    /// For both `Vote` and `PreVote`.
+    Vote(#[serde(with = "wire")] VoteResponse<TypeConfig>),
+    Snapshot(#[serde(with = "wire")] SnapshotResponse<TypeConfig>),
+    Transfer(#[serde(with = "wire")] TransferLeaderResponse<TypeConfig>),
+}
+
+/// Asks the leader to commit a change.
+#[derive(Serialize, Deserialize)]
+pub struct Propose(pub PackedCommand);
+
+impl Ask for Propose {
+    const TOPIC: Topic = Topic::Propose;
+    type Answer = Proposed;
+}
+
+/// Asks a member for the voters, when no leader is reachable.
+#[derive(Serialize, Deserialize)]
+pub struct WhoVotes;
+
+impl Ask for WhoVotes {
+    const TOPIC: Topic = Topic::Voters;
+    type Answer = Voters;
+}
+
+/// The voters as known to one node.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Voters {
+    /// All voters of the newest membership in its log.
+    pub voters: BTreeSet<NodeId>,
+    /// Directors that can also be asked.
+    pub directors: BTreeMap<NodeId, SocketAddr>,
+}
+
+/// The result of a proposal at one node.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Proposed {
+    /// Committed and applied.
+    Done(AppliedEntry),
+    /// This node is not the leader. Nothing was written.
+    NotLeader {
+        leader: Option<NodeId>,
+    },
+    /// The change may or may not be committed.
+    Unknown(String),
+    /// The sender is not permitted to make this change. Nothing was written.
+    Forbidden(String),
+}
+
+/// A snapshot, as stored and sent. It contains secrets, so `Debug` shows only its length.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub struct StoredSnapshot {
+    #[serde(with = "wire")]
+    pub meta: SnapshotMeta,
+    /// The state, encoded by the state machine.
+    #[serde(with = "serde_bytes")]
+    pub data: Vec<u8>,
+}
+
+impl fmt::Debug for StoredSnapshot {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("StoredSnapshot").field("meta", &self.meta).field("bytes", &self.data.len()).finish()
+    }
+}
+
+/// Asks a member for its replica's position.
+#[derive(Serialize, Deserialize)]
+pub struct FetchState {
+    /// Also requests the state itself.
+    pub snapshot: bool,
+    /// An entry in the sender's log. The response says whether the receiver has it.
+    #[serde(with = "wire")]
+    pub entry: Option<LogId>,
+}
+
+impl Ask for FetchState {
+    const TOPIC: Topic = Topic::State;
+    type Answer = StateAnswer;
+}
+
+/// The response to [`FetchState`].
+#[derive(Serialize, Deserialize)]
+pub struct StateAnswer {
+    pub node: NodeId,
+    pub term: u64,
+    #[serde(with = "wire")]
+    pub applied: Option<LogId>,
+    /// The revision of its cluster configuration.
+    pub revision: u64,
+    /// Its log lacks [`FetchState::entry`].
+    pub lacks_entry: bool,
+    /// Present if requested.
+    pub snapshot: Option<StoredSnapshot>,
+}

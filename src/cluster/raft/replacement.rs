@@ -1,0 +1,124 @@
+//! Replaces a node's whole log with a snapshot, for recovery or for a diverged replica.
+
+use super::{
+    io::{
+        disk::{Disk, DiskChange, LogOwner, StoredSnapshot, seal_snapshot},
+        state_machine::{self, AppliedState},
+        store_error::StoreError,
+    },
+    types::{LogId, RaftMember, SnapshotMeta, StoredMembership, Vote},
+};
+use lvs_model::{codec::CodecError, packed, NodeId, state::ClusterState};
+use lvs_transport::io::files;
+use openraft::Membership;
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+    time::Duration,
+};
+
+/// A recovery raises term and index by at least this much.
+const RECOVERY_JUMP: u64 = 1_000_000;
+/// It also raises both to at least this multiple of Unix time in seconds, so a second recovery from
+/// the same or an older backup still ends above the first.
+const PER_SECOND: u64 = 100;
+/// A director whose term is this far ahead has recovered the cluster. Elections never jump so far.
+pub const RECOVERY_TERMS: u64 = 10 * PER_SECOND;
+
+/// The term and index of the last applied entry.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
+pub struct LogPosition {
+    pub term: u64,
+    pub index: u64,
+}
+
+impl LogPosition {
+    pub fn of(applied: &AppliedState) -> Self {
+        applied.meta.last_log_id.map_or_else(Self::default, |id| Self { term: id.leader_id.term, index: id.index })
+    }
+
+    /// A counter's value after a recovery: higher than the old cluster can have reached.
+    pub fn beyond(known: u64, unix_now: Duration) -> u64 {
+        known.saturating_add(RECOVERY_JUMP).max(unix_now.as_secs().saturating_mul(PER_SECOND))
+    }
+}
+
+/// A log that consists of one snapshot.
+#[derive(Debug)]
+pub struct Replacement {
+    pub(super) snapshot: StoredSnapshot,
+    /// Minimum term of the new log's vote.
+    pub(super) term: u64,
+}
+
+impl Replacement {
+    /// Builds a log in which `me` is the only voter, and which is ahead of every other log in the
+    /// cluster. The other members then install its snapshot, like any lagging follower.
+    ///
+    /// # Errors
+    /// The state is too large for a snapshot.
+    ///
+    /// # Panics
+    /// If `me` is not a member in `state`.
+    pub fn recovered(state: &ClusterState, me: NodeId, known: LogPosition, unix_now: Duration) -> Result<Self, CodecError> {
+        let raised = |known| LogPosition::beyond(known, unix_now);
+        let term = raised(known.term);
+        let id = Some(LogId::new(Vote::new(term, me.0).leader_id, raised(known.index)));
+        let members = state.nodes.values().map(|node| (node.id.0, RaftMember { name: node.name.clone(), addr: node.addr }));
+        let membership = Membership::new(vec![BTreeSet::from([me.0])], members.collect::<BTreeMap<_, _>>());
+        let last_membership = StoredMembership::new(id, membership.expect("the recovering node is a member"));
+        let meta = SnapshotMeta { last_log_id: id, last_membership };
+        Ok(Self { snapshot: StoredSnapshot { meta, data: state_machine::encode(state)? }, term: term.saturating_add(1) })
+    }
+
+    /// Atomically replaces the log while Raft is not running. The old log is kept as
+    /// [`files::REPLACED_RAFT_LOG`], and stays in place on error.
+    pub fn install(&self, data_dir: &Path, cluster_id: &str, me: NodeId) -> Result<(), StoreError> {
+        self.install_keeping(None, data_dir, &LogOwner::new(cluster_id, me.0))
+    }
+
+    /// `vote` is the node's last vote, which must not regress.
+    pub(super) fn install_keeping(&self, vote: Option<Vote>, data_dir: &Path, owner: &LogOwner) -> Result<(), StoreError> {
+        let path = data_dir.join(files::RAFT_LOG);
+        let sealed = seal_snapshot(&self.snapshot)
+            .map_err(|error| StoreError::TooLong { path: path.clone(), what: format!("a snapshot: {error}") })?;
+        let vote = vote.filter(|vote| vote.leader_id.term >= self.term).unwrap_or_else(|| Vote::new(self.term, 0));
+        let end = self.snapshot.meta.last_log_id;
+        let mut changes = vec![
+            DiskChange::Level(packed::level_of(&self.snapshot.data)),
+            DiskChange::Snapshot(sealed),
+            DiskChange::Vote(vote),
+            DiskChange::Committed(end),
+        ];
+        changes.extend(end.map(DiskChange::Purge));
+        Disk::replace(&path, &data_dir.join(files::REPLACED_RAFT_LOG), owner, &changes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use lvs_model::{Level, state::fixture::{cluster, name}};
+    use lvs_base::io::scratch::Scratch;
+    use crate::raft::io::disk::format_at;
+
+    #[test]
+    fn recovered_log_is_ahead_and_old_log_is_kept() {
+        let (dir, state) = (Scratch::new(), ClusterState { level: Level::MAX, ..cluster() });
+        let (me, path) = (state.nodes[&name("d1")].id, dir.path().join(files::RAFT_LOG));
+        let owner = LogOwner::new(&state.cluster_id, me.0);
+        Disk::create(&path, &owner).unwrap();
+        let log = Replacement::recovered(&state, me, LogPosition { term: 7, index: 900 }, Duration::ZERO).unwrap();
+        log.install(dir.path(), &state.cluster_id, me).unwrap();
+
+        let (_, contents) = Disk::open(&path, &owner).unwrap();
+        let snapshot = contents.snapshot.unwrap();
+        let end = snapshot.meta.last_log_id.unwrap();
+        assert_eq!(state_machine::decode(&snapshot.data).unwrap(), state);
+        assert!(end.leader_id.term > 7 + RECOVERY_TERMS && end.index > 900 && contents.vote.unwrap().leader_id > end.leader_id);
+        assert_eq!(snapshot.meta.last_membership.voter_ids().collect::<Vec<_>>(), [me.0]);
+        assert!(contents.level == Level::MAX && format_at(contents.level) > 15, "version 0.1.0 must refuse the file");
+        assert!(Disk::open(&dir.path().join(files::REPLACED_RAFT_LOG), &owner).unwrap().1.snapshot.is_none());
+    }
+}

@@ -1,0 +1,78 @@
+//! openraft's type configuration, and conversions to the lease protocol's types.
+
+use super::packed_command::PackedCommand;
+use lvs_model::{Level, NodeId, NodeName, node::guard_addr, state::CommandRefusal, LeaseMembership, MembershipId};
+use openraft::EntryPayload;
+use openraft::alias::{EntryOf, LogIdOf, SnapshotMetaOf, StoredMembershipOf, VoteOf};
+use serde::{Deserialize, Serialize};
+use std::net::SocketAddr;
+
+/// The result of applying a log entry.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct AppliedEntry {
+    pub index: u64,
+    /// The configuration revision after it.
+    pub revision: u64,
+    /// It changed the configuration.
+    pub changed: bool,
+    /// The ID of the affected node, if any, or the reason for rejecting the change.
+    pub result: Result<Option<NodeId>, CommandRefusal>,
+}
+
+/// A node in the Raft membership.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct RaftMember {
+    pub name: NodeName,
+    /// Its Raft address (TCP).
+    pub addr: SocketAddr,
+}
+
+impl RaftMember {
+    /// The address at which its guard receives lease messages.
+    pub fn guard_addr(&self) -> SocketAddr {
+        guard_addr(self.addr)
+    }
+}
+
+/// openraft's storage test suite needs default nodes.
+#[cfg(test)]
+impl Default for RaftMember {
+    fn default() -> Self {
+        Self { name: "unknown".parse().unwrap(), addr: SocketAddr::from(([0, 0, 0, 0], 0)) }
+    }
+}
+
+openraft::declare_raft_types!(
+    pub TypeConfig: D = PackedCommand, R = AppliedEntry, NodeId = u64, Node = RaftMember
+);
+
+pub type Entry = EntryOf<TypeConfig>;
+pub type LogId = LogIdOf<TypeConfig>;
+pub type Vote = VoteOf<TypeConfig>;
+/// A membership with the ID of its log entry.
+pub type StoredMembership = StoredMembershipOf<TypeConfig>;
+pub type SnapshotMeta = SnapshotMetaOf<TypeConfig>;
+
+/// The level that a build needs to apply the entry.
+pub fn level_of(entry: &Entry) -> Level {
+    match &entry.payload {
+        EntryPayload::Normal(command) => command.level(),
+        EntryPayload::Blank | EntryPayload::Membership(_) => Level::FIRST,
+    }
+}
+
+/// Converts a log ID for the lease protocol.
+pub fn membership_id(id: &LogId) -> MembershipId {
+    MembershipId { term: id.leader_id.term, leader: NodeId(id.leader_id.node_id), index: id.index }
+}
+
+/// Converts a membership for the lease protocol.
+pub fn lease_membership(stored: &StoredMembership) -> LeaseMembership {
+    let voters = stored.membership().get_joint_config().iter().map(|set| set.iter().copied().map(NodeId).collect()).collect();
+    let addresses = stored
+        .membership()
+        .voter_ids()
+        .filter_map(|id| stored.membership().get_node(&id).map(|node| (NodeId(id), node.guard_addr())))
+        .collect();
+    LeaseMembership { id: stored.log_id().as_ref().map(membership_id).unwrap_or_default(), voters, addresses }
+}

@@ -1,0 +1,155 @@
+//! Publishes the Raft view and watches for fatal errors.
+
+use super::{
+    RaftView,
+    fault::RaftFault,
+    task::leadership::{has_quorum, hears_leader, longest_silence, quorum_age, votes},
+    task::{OurRaft, RaftNode},
+};
+use lvs_base::errors::with_sources;
+use lvs_model::{NodeId, state::ClusterState};
+use crate::rpc::HelloRefusal;
+use openraft::{ServerState, async_runtime::WatchReceiver};
+use std::{sync::Arc, time::Duration};
+use tokio::{sync::watch, time::sleep};
+use tokio_util::sync::CancellationToken;
+
+/// Minimum poll interval as the leader's contact timeout approaches.
+const SHORTEST_LOOK: Duration = Duration::from_millis(5);
+
+/// Publishes the view and the state on each change, and whenever the quorum may have timed out or
+/// returned.
+pub async fn run(
+    node: RaftNode,
+    view: watch::Sender<RaftView>,
+    state: watch::Sender<Arc<ClusterState>>,
+    shutdown: CancellationToken,
+) {
+    let mut published = node.published();
+    let mut server = node.raft().server_metrics();
+    let mut removed = node.peers().removed();
+    loop {
+        publish(&node, &view, &state);
+        tick_if_needed(&node);
+        tokio::select! {
+            // All arms are cancel-safe.
+            () = shutdown.cancelled() => return,
+            changed = published.changed() => if changed.is_err() { break },
+            changed = removed.changed() => if changed.is_err() { break },
+            changed = server.changed() => if changed.is_err() { break },
+            () = sleep(next_look(&node)) => {}
+        }
+    }
+    // openraft has stopped, which `watch_faults` reports.
+    shutdown.cancelled().await;
+}
+
+/// Runs openraft's ticker only when an election may be needed: on a voter without leader contact.
+/// Heartbeats have their own timer.
+fn tick_if_needed(node: &RaftNode) {
+    let metrics = node.raft().metrics().borrow_watched().clone();
+    let may_elect = votes(&metrics) || metrics.membership_config.voter_ids().next().is_none();
+    let needed = match metrics.state {
+        ServerState::Leader => false,
+        ServerState::Follower | ServerState::Learner => {
+            may_elect && !hears_leader(&metrics, node.leader_contact(), node.timing())
+        }
+        ServerState::Candidate | ServerState::Shutdown => true,
+    };
+    node.raft().runtime_config().tick(needed);
+}
+
+/// Time until the quorum could time out, or a short retry interval if there is none.
+fn next_look(node: &RaftNode) -> Duration {
+    let metrics = node.raft().metrics().borrow_watched().clone();
+    let heard = match metrics.state {
+        ServerState::Leader => quorum_age(&metrics),
+        ServerState::Follower | ServerState::Learner => node.leader_contact().age(),
+        ServerState::Candidate | ServerState::Shutdown => None,
+    };
+    if !has_quorum(&metrics, node.leader_contact(), node.timing()) {
+        return node.timing().pause;
+    }
+    longest_silence(&metrics, node.timing()).saturating_sub(heard.unwrap_or_default()).max(SHORTEST_LOOK)
+}
+
+fn publish(node: &RaftNode, view: &watch::Sender<RaftView>, state: &watch::Sender<Arc<ClusterState>>) {
+    let published = node.published().borrow().clone();
+    let now = view_of(node, &published.state, published.applied);
+    state.send_if_modified(|state| {
+        let newer = !Arc::ptr_eq(state, &published.state);
+        *state = published.state.clone();
+        newer
+    });
+    view.send_if_modified(|view| {
+        let newer = *view != now;
+        if view.leader != now.leader || view.quorum != now.quorum {
+            tracing::info!(from = ?view.leader, to = ?now.leader, term = now.term, quorum = now.quorum, "raft leader or quorum changed");
+        }
+        if let Some(why) = now.refused.as_ref().filter(|_| view.refused.is_none() && !node.is_leaving()) {
+            tracing::error!(why, "this node is no longer a member of its cluster");
+        }
+        *view = now;
+        newer
+    });
+}
+
+fn view_of(node: &RaftNode, state: &ClusterState, applied: u64) -> RaftView {
+    let metrics = node.raft().metrics().borrow_watched().clone();
+    let membership = metrics.membership_config.membership();
+    RaftView {
+        leader: metrics.current_leader.map(NodeId),
+        term: metrics.current_term,
+        voters: membership.voter_ids().map(NodeId).collect(),
+        learners: membership.learner_ids().map(NodeId).collect(),
+        quorum: has_quorum(&metrics, node.leader_contact(), node.timing()),
+        applied,
+        // openraft starts with all committed entries applied; a node that has just joined has none
+        // yet.
+        loaded: state.cluster_id == node.cluster_id(),
+        refused: refused(node, state),
+        untrusted: node.peers().untrusted(),
+    }
+}
+
+/// Describes this node's removal, as reported by members or found in its own state.
+fn refused(node: &RaftNode, state: &ClusterState) -> Option<String> {
+    let (removed, id) = (node.peers().removed(), node.id());
+    let told = removed.borrow().clone();
+    let was_member = state.cluster_id == node.cluster_id() && state.next_node >= id.0;
+    let seen = (was_member && state.node_by_id(id).is_none()).then(|| {
+        let barred = Some(node.name().clone()).filter(|name| state.security.barred.has(name));
+        HelloRefusal::Removed { id, barred }
+    });
+    told.or(seen).map(|refusal| refusal.to_string())
+}
+
+/// Waits for a failure of the log, openraft or a task, and publishes it.
+pub async fn watch_faults(node: RaftNode, fault: watch::Sender<Option<RaftFault>>, shutdown: CancellationToken) {
+    let mut failure = node.log().failure();
+    let found = tokio::select! {
+        // All arms are cancel-safe.
+        () = shutdown.cancelled() => return,
+        Ok(failure) = failure.wait_for(Option::is_some) => failure.clone().map(RaftFault::Store),
+        why = core_ends(node.raft()) => Some(RaftFault::Raft(why)),
+        ended = node.tasks().failed() => Some(RaftFault::Task(ended)),
+    };
+    // openraft may fail first, but the log's error is the cause.
+    let found = failure.borrow().clone().map(RaftFault::Store).or(found);
+    if let Some(found) = &found {
+        tracing::error!(error = %with_sources(found), "raft failed");
+    }
+    fault.send_replace(found);
+    shutdown.cancelled().await;
+}
+
+/// Waits for openraft to stop and returns the reason. Watches the server metrics, because the full
+/// ones change with every heartbeat.
+async fn core_ends(raft: &OurRaft) -> String {
+    let mut server = raft.server_metrics();
+    while server.changed().await.is_ok() {}
+    match &raft.metrics().borrow_watched().running_state {
+        Err(fatal) => fatal.to_string(),
+        Ok(()) => "its core task ended".to_owned(),
+    }
+}

@@ -1,0 +1,289 @@
+//! The leader task: changes the membership one step at a time. On every node it also snapshots long
+//! logs.
+
+use super::{
+    explain,
+    liveness::Liveness,
+    next_change::{CALM, MembershipChange, MembershipInput, RaftMembers, next_change},
+};
+use lvs_base::clock::{BootClock, BootInstant, Clock};
+use lvs_model::{NodeId, NodeName, NodeRecord};
+use crate::raft::{task::{RaftNode, leadership}, timing::RaftTiming, types::{LogId, RaftMember, TypeConfig}};
+use openraft::{ChangeMembers, Precondition, RaftMetrics, ServerState, async_runtime::WatchReceiver};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
+use tokio_util::sync::CancellationToken;
+
+/// The leader's poll interval, in addition to waking on Raft state changes.
+const EVERY: Duration = Duration::from_millis(100);
+/// The leader's poll interval while the membership is stable.
+const SELDOM: Duration = Duration::from_millis(500);
+/// The poll interval on other nodes, which only check the log size. Liveness changes wake them at
+/// once.
+const RARELY: Duration = Duration::from_secs(2);
+/// Timeout for a membership change. The next poll, or the next leader, sees its outcome.
+const CHANGE_DEADLINE: Duration = Duration::from_secs(5);
+/// A learner that lags by at most this many entries may be promoted.
+const NEARLY: u64 = 100;
+/// A demoted voter stays a learner until it is removed separately.
+const KEEP_AS_LEARNER: bool = true;
+/// A log of this size triggers a snapshot, however few entries it has.
+const LONG_LOG_BYTES: usize = 8 << 20;
+
+/// Tracks how long the term and the membership have been unchanged (see docs/internals/lease.md on
+/// voter changes).
+#[derive(Default)]
+struct Watch {
+    /// The term that this node leads, and since when.
+    leads: Option<(u64, BootInstant)>,
+    /// The last membership entry, and when it was seen committed.
+    settled: Option<(Option<LogId>, BootInstant)>,
+}
+
+impl Watch {
+    fn look(&mut self, metrics: &RaftMetrics<TypeConfig>, now: BootInstant) {
+        let leads = (metrics.state == ServerState::Leader).then_some(metrics.current_term);
+        if self.leads.map(|(term, _)| term) != leads {
+            self.leads = leads.map(|term| (term, now));
+        }
+        let settled = is_settled(metrics).then(|| *metrics.membership_config.log_id());
+        if self.settled.as_ref().map(|(id, _)| *id) != settled {
+            self.settled = settled.map(|id| (id, now));
+        }
+    }
+
+    /// Time since the later of the two, or `None` unless this node leads with a committed
+    /// membership.
+    fn quiet_for(&self, now: BootInstant) -> Option<Duration> {
+        let (_, leads) = self.leads?;
+        let (_, settled) = self.settled?;
+        Some(now.saturating_since(leads.max(settled)))
+    }
+
+    /// Polls often until the membership has been stable for a while, because a step may be waiting
+    /// for that.
+    fn until_next_look(&self, now: BootInstant) -> Duration {
+        match self.leads {
+            None => RARELY,
+            Some(_) if self.quiet_for(now).is_none_or(|quiet| quiet <= CALM + SELDOM) => EVERY,
+            Some(_) => SELDOM,
+        }
+    }
+
+    fn settled_for(&self, now: BootInstant) -> Duration {
+        self.settled.map_or(Duration::ZERO, |(_, settled)| now.saturating_since(settled))
+    }
+}
+
+fn is_settled(metrics: &RaftMetrics<TypeConfig>) -> bool {
+    metrics.membership_config.log_id() == metrics.committed_membership_config.log_id()
+}
+
+/// Manages the membership while this node leads, and always publishes the members' liveness.
+pub async fn run(node: RaftNode, liveness: watch::Sender<Arc<Liveness>>, shutdown: CancellationToken) {
+    let mut server = node.raft().server_metrics();
+    let (mut state, mut live) = (node.state(), node.live());
+    let mut watch = Watch::default();
+    loop {
+        let every = watch.until_next_look(BootClock.now());
+        tokio::select! {
+            // All arms are cancel-safe.
+            () = shutdown.cancelled() => return,
+            // openraft has stopped, which the fault watcher reports.
+            changed = server.changed() => if changed.is_err() { return shutdown.cancelled().await },
+            Ok(()) = state.changed() => {}
+            Ok(()) = live.changed() => {}
+            () = sleep(every) => {}
+        }
+        keep_log_short(&node).await;
+        tokio::select! {
+            // A cancelled change may still be committed; the next leader sees it.
+            () = shutdown.cancelled() => return,
+            () = lead(&node, &mut watch, &liveness) => {}
+        }
+    }
+}
+
+async fn keep_log_short(node: &RaftNode) {
+    if node.log().bytes() < LONG_LOG_BYTES {
+        return;
+    }
+    let applied = node.published().borrow().applied;
+    let covered = node.raft().metrics().borrow_watched().snapshot.map_or(0, |id| id.index);
+    // The fault watcher reports a stopped Raft.
+    if covered < applied {
+        let _ = node.raft().trigger().snapshot().await;
+    } else {
+        let _ = node.raft().trigger().purge_log(covered).await;
+    }
+}
+
+async fn lead(node: &RaftNode, watch: &mut Watch, liveness: &watch::Sender<Arc<Liveness>>) {
+    let metrics = node.raft().metrics().borrow_watched().clone();
+    let now = BootClock.now();
+    let led = watch.leads.map(|(term, _)| term);
+    watch.look(&metrics, now);
+    // A new leader restarts the liveness timers, because its gossip may have been partitioned
+    // before.
+    let begins = watch.leads.map(|(term, _)| term).is_some_and(|term| led != Some(term));
+    let state = node.state().borrow().clone();
+    let live: BTreeSet<NodeName> = node.live().borrow().clone();
+    hear(liveness, begins, state.nodes.keys(), &live, now);
+    let Some(quiet_for) = watch.quiet_for(now) else { return };
+    let heard = liveness.borrow().clone();
+    let change = next_change(&MembershipInput {
+        me: node.id(),
+        nodes: &state.nodes,
+        live: &live,
+        silent_for: &heard.silent_for(now),
+        lately_back: &heard.lately_back(now),
+        caught_up: &caught_up(&metrics),
+        acking: &acking(&metrics, node.timing()),
+        told: &told(&metrics),
+        members: &members(&metrics),
+        settled: is_settled(&metrics),
+        own_term_committed: own_term_committed(&metrics),
+        quiet_for,
+        settled_for: watch.settled_for(now),
+        spacing: 2 * node.ttl(),
+    });
+    match change {
+        None => {}
+        Some(MembershipChange::Demote(id)) if id == node.id() => hand_over(node, &metrics).await,
+        Some(change) => carry_out(node, &metrics, change).await,
+    }
+}
+
+fn hear<'a>(
+    liveness: &watch::Sender<Arc<Liveness>>,
+    anew: bool,
+    members: impl Iterator<Item = &'a NodeName>,
+    live: &BTreeSet<NodeName>,
+    now: BootInstant,
+) {
+    liveness.send_if_modified(|liveness| {
+        let mut next = if anew { Liveness::default() } else { liveness.as_ref().clone() };
+        let differs = next.look(members, live, now);
+        if differs {
+            *liveness = Arc::new(next);
+        }
+        differs
+    });
+}
+
+/// A leader that must lose its vote transfers leadership first, which avoids an election timeout.
+async fn hand_over(node: &RaftNode, seen: &RaftMetrics<TypeConfig>) {
+    let Some(successor) = leadership::successor(seen, &node.state().borrow()) else { return };
+    tracing::info!(node = %NodeId(successor), "transferring raft leadership before this node loses its vote");
+    if timeout(CHANGE_DEADLINE, node.transfer_to(successor)).await.is_err() {
+        tracing::warn!("leadership transfer timed out");
+    }
+}
+
+impl RaftNode {
+    /// Explains why each member is or is not a voter. Most accurate on the leader.
+    pub fn voters_why(&self) -> BTreeMap<NodeName, String> {
+        let metrics = self.raft().metrics().borrow_watched().clone();
+        let now = BootClock.now();
+        let (state, live, heard) = (self.state().borrow().clone(), self.live().borrow().clone(), self.liveness());
+        let members = members(&metrics);
+        // Only the leader knows the other nodes' log positions.
+        let caught_up = match &metrics.replication {
+            Some(_) => caught_up(&metrics),
+            None => members.addresses.keys().copied().collect(),
+        };
+        let input = MembershipInput {
+            me: self.id(),
+            nodes: &state.nodes,
+            live: &live,
+            silent_for: &heard.silent_for(now),
+            lately_back: &heard.lately_back(now),
+            caught_up: &caught_up,
+            acking: &BTreeSet::new(),
+            told: &BTreeSet::new(),
+            members: &members,
+            settled: true,
+            own_term_committed: true,
+            quiet_for: Duration::ZERO,
+            settled_for: Duration::ZERO,
+            spacing: Duration::ZERO,
+        };
+        explain::reasons(&input)
+    }
+
+    /// The unreachable members and for how long. A leader counts from its election.
+    pub fn silent_for(&self) -> BTreeMap<NodeName, Duration> {
+        self.liveness().silent_for(BootClock.now())
+    }
+}
+
+fn own_term_committed(metrics: &RaftMetrics<TypeConfig>) -> bool {
+    metrics.local_committed.is_some_and(|id| id.leader_id == metrics.vote.leader_id)
+}
+
+fn members(metrics: &RaftMetrics<TypeConfig>) -> RaftMembers {
+    let membership = metrics.membership_config.membership();
+    RaftMembers {
+        voters: membership.get_joint_config().iter().map(|set| set.iter().copied().map(NodeId).collect()).collect(),
+        addresses: membership.nodes().map(|(id, node)| (NodeId(*id), node.addr)).collect(),
+    }
+}
+
+fn caught_up(metrics: &RaftMetrics<TypeConfig>) -> BTreeSet<NodeId> {
+    let last = metrics.last_log_index.unwrap_or(0);
+    let near = |id: &Option<LogId>| id.is_some_and(|id| id.index + NEARLY >= last);
+    let replication = metrics.replication.iter().flatten();
+    replication.filter(|(_, matched)| near(matched)).map(|(id, _)| NodeId(*id)).collect()
+}
+
+/// Nodes that recently acknowledged a heartbeat or an entry.
+fn acking(metrics: &RaftMetrics<TypeConfig>, timing: RaftTiming) -> BTreeSet<NodeId> {
+    use openraft::Instant;
+    let votes = |id: &u64| metrics.membership_config.voter_ids().any(|voter| voter == *id);
+    let heartbeats = metrics.heartbeat.iter().flatten();
+    let lately = heartbeats.filter(|(id, at)| at.is_some_and(|at| at.elapsed() <= timing.longest_silence(votes(id))));
+    lately.map(|(id, _)| NodeId(*id)).collect()
+}
+
+/// Nodes that have stored the effective membership.
+fn told(metrics: &RaftMetrics<TypeConfig>) -> BTreeSet<NodeId> {
+    let Some(entry) = metrics.membership_config.log_id() else { return BTreeSet::new() };
+    let replication = metrics.replication.iter().flatten();
+    let knows = |matched: &Option<LogId>| matched.is_some_and(|id| id.index >= entry.index);
+    replication.filter(|(_, matched)| knows(matched)).map(|(id, _)| NodeId(*id)).collect()
+}
+
+async fn carry_out(node: &RaftNode, seen: &RaftMetrics<TypeConfig>, change: MembershipChange) {
+    tracing::info!(?change, term = seen.current_term, "changing the raft membership");
+    // Apply the change only under the leader and the membership for which it was planned.
+    let preconditions = [
+        Precondition::CommittedLeaderId { committed_leader_id: seen.vote.leader_id },
+        Precondition::LastMembershipLogId { last_membership_log_id: *seen.membership_config.log_id() },
+    ];
+    match timeout(CHANGE_DEADLINE, node.raft().change_membership_if(to_openraft(&change), KEEP_AS_LEARNER, preconditions)).await {
+        Ok(Ok(_)) => {}
+        Ok(Err(error)) => tracing::warn!(?change, %error, "membership change failed"),
+        Err(_) => tracing::warn!(?change, "membership change was not committed in time"),
+    }
+}
+
+fn to_openraft(change: &MembershipChange) -> ChangeMembers<u64, RaftMember> {
+    let one = |id: &NodeId| BTreeSet::from([id.0]);
+    let with = |record: &NodeRecord| BTreeMap::from([(record.id.0, RaftMember { name: record.name.clone(), addr: record.addr })]);
+    match change {
+        // An empty addition makes openraft move from the joint configuration to the new set.
+        MembershipChange::Complete => ChangeMembers::AddVoterIds(BTreeSet::new()),
+        MembershipChange::RemoveVoter(id) | MembershipChange::Demote(id) => ChangeMembers::RemoveVoters(one(id)),
+        MembershipChange::Promote(id) => ChangeMembers::AddVoterIds(one(id)),
+        MembershipChange::AddLearner(record) => ChangeMembers::AddNodes(with(record)),
+        MembershipChange::SetAddress(record) => ChangeMembers::SetNodes(with(record)),
+        MembershipChange::RemoveLearner(id) => ChangeMembers::RemoveNodes(one(id)),
+    }
+}

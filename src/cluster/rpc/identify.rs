@@ -1,0 +1,120 @@
+//! Classifies a peer by its certificate: a member, a bootstrap peer, or a node that joined later.
+
+use super::hello::HelloRefusal;
+use lvs_transport::certificate::{Certificate, Subject};
+use lvs_model::{NodeId, NodeName, NodeRecord, Role, state::ClusterState};
+use serde::{Deserialize, Serialize};
+use std::net::{IpAddr, SocketAddr};
+
+/// A member at the time this node joined, trusted until the replicated state arrives.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct BootstrapPeer {
+    pub id: NodeId,
+    pub name: NodeName,
+    /// Its address at that time.
+    pub addr: SocketAddr,
+}
+
+/// This node's current knowledge of the members.
+#[derive(Clone, Copy, Debug)]
+pub struct KnownMembers<'a> {
+    pub cluster_id: &'a str,
+    /// The replicated state. Its `cluster_id` is empty until it has arrived.
+    pub state: &'a ClusterState,
+    /// Used until the state has arrived.
+    pub bootstrap_peers: &'a [BootstrapPeer],
+}
+
+/// A peer's relation to this node.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum PeerStatus {
+    Member {
+        record: NodeRecord,
+        /// Both its certificate and its record have the director role.
+        director: bool,
+    },
+    /// A member at the time this node joined. There is no state yet.
+    Bootstrap,
+    /// Its node ID is newer than this node's state: it joined just now, or while this node was
+    /// down. It may be the leader, and only the leader can update this node, so it must be
+    /// accepted. The certificate proves the ID. External certificates have no ID, so the name must
+    /// then be a known member's; otherwise any certificate could pick an ID.
+    Later,
+}
+
+impl KnownMembers<'_> {
+    /// Classifies a peer from its TLS-verified certificate and its claimed node ID.
+    ///
+    /// # Errors
+    /// The reason for rejecting the peer.
+    pub fn status(&self, certificate: &Certificate, says: NodeId) -> Result<PeerStatus, HelloRefusal> {
+        let Subject::Node { name, id, roles } = &certificate.subject else {
+            return Err(HelloRefusal::NotYou { says, certificate: "not a node certificate".to_owned() });
+        };
+        let not_you = |certificate: String| HelloRefusal::NotYou { says, certificate };
+        if certificate.cluster_id.as_deref().is_some_and(|theirs| theirs != self.cluster_id) {
+            return Err(HelloRefusal::WrongCluster { theirs: self.cluster_id.to_owned() });
+        }
+        match id {
+            Some(id) if *id != says => return Err(not_you(id.to_string())),
+            None if self.state.security.authorities.issuing.is_some() => {
+                return Err(not_you(format!("for {name} but has no node ID")));
+            }
+            _ => {}
+        }
+        if self.state.cluster_id.is_empty() {
+            return self.status_before_state(name, *id, says);
+        }
+        match self.state.nodes.get(name).filter(|record| record.id == says) {
+            Some(record) if id.is_some() && certificate.key != Some(record.key) => {
+                Err(not_you(format!("for a key that is not {name}'s")))
+            }
+            Some(record) => {
+                let director = record.roles.has(Role::Director) && roles.has(Role::Director);
+                Ok(PeerStatus::Member { record: record.clone(), director })
+            }
+            None if says.0 > self.state.next_node => self.later(id.is_some() || self.state.nodes.contains_key(name), name),
+            None => {
+                let barred = self.state.security.barred.has(name).then(|| name.clone());
+                Err(HelloRefusal::Removed { id: says, barred })
+            }
+        }
+    }
+
+    /// Handles an ID above all known ones. `vouched` means that the CA confirms the ID or that the
+    /// name is known. The peer is never told that it was removed, because this node cannot know
+    /// that.
+    fn later(&self, vouched: bool, name: &NodeName) -> Result<PeerStatus, HelloRefusal> {
+        match (vouched, self.state.security.barred.has(name)) {
+            (true, _) => Ok(PeerStatus::Later),
+            (false, true) => Err(HelloRefusal::Barred { name: name.clone() }),
+            (false, false) => Err(HelloRefusal::Unknown { name: name.clone() }),
+        }
+    }
+
+    fn status_before_state(&self, name: &NodeName, id: Option<NodeId>, says: NodeId) -> Result<PeerStatus, HelloRefusal> {
+        if self.bootstrap_peers.iter().any(|met| met.id == says && met.name == *name) {
+            return Ok(PeerStatus::Bootstrap);
+        }
+        let last = self.bootstrap_peers.iter().map(|met| met.id).max().unwrap_or_default();
+        if says > last {
+            return self.later(id.is_some() || self.bootstrap_peers.iter().any(|met| met.name == *name), name);
+        }
+        Err(HelloRefusal::Removed { id: says, barred: None })
+    }
+
+    pub fn name_of(&self, id: NodeId) -> Option<NodeName> {
+        let met = || self.bootstrap_peers.iter().find(|met| met.id == id).map(|met| met.name.clone());
+        self.state.node_by_id(id).map(|record| record.name.clone()).or_else(met)
+    }
+}
+
+/// True for a plausible unicast address. Reachability is not checked.
+pub fn is_plausible(addr: SocketAddr) -> bool {
+    let ip = addr.ip().to_canonical();
+    let is_broadcast = matches!(ip, IpAddr::V4(ip) if ip.is_broadcast());
+    !(ip.is_unspecified() || ip.is_multicast() || is_broadcast || addr.port() == 0)
+}
+
+#[cfg(test)]
+mod tests;

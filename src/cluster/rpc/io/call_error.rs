@@ -1,0 +1,163 @@
+//! The error type for failed RPCs.
+
+use lvs_model::codec::CodecError;
+use lvs_transport::frame::FrameError;
+use crate::rpc::hello::HelloRefusal;
+use std::{error::Error, fmt, io, net::SocketAddr, time::Duration};
+
+/// A failed RPC. The message includes its causes, because it is printed in lists of attempts, and
+/// `source()` returns `None`. [`CallError::why`] omits the address.
+#[derive(Debug)]
+pub enum CallError {
+    /// The TCP connection failed.
+    Connect {
+        addr: SocketAddr,
+        source: io::Error,
+    },
+    /// The TLS handshake failed.
+    Tls {
+        addr: SocketAddr,
+        source: io::Error,
+    },
+    /// The address now belongs to another node.
+    SomebodyElse {
+        addr: SocketAddr,
+        found: String,
+    },
+    /// The peer rejected the hello or the request.
+    Refused {
+        addr: SocketAddr,
+        refusal: HelloRefusal,
+    },
+    Broken {
+        addr: SocketAddr,
+        source: FrameError,
+    },
+    /// The peer closed the connection without responding.
+    Closed {
+        addr: SocketAddr,
+    },
+    Late {
+        addr: SocketAddr,
+        within: Duration,
+    },
+    /// The peer received the request and responded with an error.
+    Failed {
+        addr: SocketAddr,
+        why: String,
+    },
+    /// The response cannot be decoded.
+    Answer {
+        addr: SocketAddr,
+        source: CodecError,
+    },
+    /// The request exceeds the size limit.
+    TooLong {
+        addr: SocketAddr,
+        source: CodecError,
+    },
+    /// Too many connection attempts to this peer are already in progress.
+    Connecting {
+        addr: SocketAddr,
+    },
+}
+
+impl CallError {
+    /// The error message without the address.
+    pub fn why(&self) -> String {
+        match self {
+            CallError::Connect { source, .. } => format!("cannot connect: {source}"),
+            CallError::Tls { source, .. } => format!("TLS handshake failed: {source}"),
+            CallError::SomebodyElse { found, .. } => format!("that address belongs to another node: {found}"),
+            CallError::Refused { refusal, .. } => format!("it refused the connection: {refusal}"),
+            CallError::Broken { source, .. } => format!("the connection failed: {source}{}", deeper(source)),
+            CallError::Closed { .. } => "it closed the connection".to_owned(),
+            CallError::Late { within, .. } => format!("no response within {within:?}"),
+            CallError::Failed { why, .. } => why.clone(),
+            CallError::Answer { source, .. } => format!("invalid response: {source}"),
+            CallError::TooLong { source, .. } => format!("the request cannot be sent: {source}"),
+            CallError::Connecting { .. } => "still connecting".to_owned(),
+        }
+    }
+
+    fn addr(&self) -> SocketAddr {
+        match self {
+            CallError::Connect { addr, .. }
+            | CallError::Tls { addr, .. }
+            | CallError::SomebodyElse { addr, .. }
+            | CallError::Refused { addr, .. }
+            | CallError::Broken { addr, .. }
+            | CallError::Closed { addr }
+            | CallError::Late { addr, .. }
+            | CallError::Failed { addr, .. }
+            | CallError::Answer { addr, .. }
+            | CallError::TooLong { addr, .. }
+            | CallError::Connecting { addr } => *addr,
+        }
+    }
+
+    /// True if the request was certainly not received.
+    pub fn is_unheard(&self) -> bool {
+        match self {
+            CallError::Connect { .. }
+            | CallError::Tls { .. }
+            | CallError::SomebodyElse { .. }
+            | CallError::Refused { .. }
+            | CallError::TooLong { .. }
+            | CallError::Connecting { .. } => true,
+            CallError::Broken { .. }
+            | CallError::Closed { .. }
+            | CallError::Late { .. }
+            | CallError::Failed { .. }
+            | CallError::Answer { .. } => false,
+        }
+    }
+}
+
+impl fmt::Display for CallError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.addr(), self.why())
+    }
+}
+
+impl Error for CallError {}
+
+fn deeper(error: &FrameError) -> String {
+    error.source().map(|source| format!(": {source}")).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use lvs_model::NodeId;
+
+    #[test]
+    fn message_has_address_and_each_cause_once() {
+        let addr = SocketAddr::from(([10, 0, 0, 11], 7400));
+        let cause = || io::Error::other("the cause");
+        let within = Duration::from_secs(1);
+        let errors = [
+            CallError::Connect { addr, source: cause() },
+            CallError::Tls { addr, source: cause() },
+            CallError::SomebodyElse { addr, found: "the cause".to_owned() },
+            CallError::Refused { addr, refusal: HelloRefusal::SomebodyElse { theirs: NodeId(7) } },
+            CallError::Broken { addr, source: FrameError::Stream(cause()) },
+            CallError::Closed { addr },
+            CallError::Late { addr, within },
+            CallError::Failed { addr, why: "the cause".to_owned() },
+            CallError::Answer { addr, source: CodecError::LeftOver(3) },
+            CallError::TooLong { addr, source: CodecError::TooLong { bytes: 3, limit: 2 } },
+            CallError::Connecting { addr },
+        ];
+        for error in errors {
+            let (mut said, mut cause) = (error.to_string(), error.source());
+            while let Some(deeper) = cause {
+                said = format!("{said}: {deeper}");
+                cause = deeper.source();
+            }
+            assert!(said.starts_with("10.0.0.11:7400: ") && said.matches("10.0.0.11").count() == 1, "{said}");
+            assert!(said.matches("the cause").count() <= 1, "{said}");
+            assert_eq!(said, format!("10.0.0.11:7400: {}", error.why()));
+        }
+    }
+}

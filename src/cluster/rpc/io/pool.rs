@@ -1,0 +1,324 @@
+//! The RPC client. Connections are pooled, carry one request at a time, and every request has a
+//! timeout.
+
+use super::{
+    call_error::CallError,
+    directory::Directory,
+    stream::{OpenConnection, Stream},
+};
+use lvs_base::clock::{BootClock, Clock};
+use lvs_model::{codec, Fingerprint, Level, NodeId};
+use lvs_transport::{frame::{FrameError, read_frame, write_frame}, io::handshake, tls::Credentials};
+use crate::rpc::{hello::HelloRefusal, question::{AnswerFrame, Ask, MAX_FRAME_BYTES, QuestionFrame, travel_time}, removal_report::RemovalReports};
+use std::{
+    collections::BTreeMap,
+    io,
+    net::SocketAddr,
+    sync::{Arc, Mutex, MutexGuard},
+    time::Duration,
+};
+use tokio::{
+    sync::{oneshot, watch},
+    time::{Instant, timeout},
+};
+
+mod connect;
+mod greet;
+
+pub use greet::GreetingPurpose;
+
+/// Idle connections per peer: enough for entries, heartbeats, a snapshot and a proposal at once.
+/// Also limits concurrent connection attempts.
+const PER_PEER: usize = 4;
+/// Connecting continues after the request that started it has timed out. A heartbeat's timeout is
+/// shorter than a handshake between busy machines, so no connection would complete otherwise.
+const CONNECT_DEADLINE: Duration = Duration::from_secs(3);
+/// Older connections are replaced, so that certificate renewals and CA removals take effect.
+const OLD: Duration = Duration::from_secs(10 * 60);
+
+/// The expected peer and its address.
+type PoolKey = (Option<NodeId>, SocketAddr);
+
+struct PooledConnection {
+    stream: Stream,
+    since: Instant,
+}
+
+impl PooledConnection {
+    /// True if the connection is recent and open. An idle connection carries no data, so being
+    /// readable means that it was closed.
+    fn is_good(&self) -> bool {
+        let silent = |error: io::Error| error.kind() == io::ErrorKind::WouldBlock;
+        self.since.elapsed() < OLD && self.stream.get_ref().0.try_read(&mut [0]).is_err_and(silent)
+    }
+}
+
+/// This node's role on its connections.
+enum LocalSide {
+    /// A node that only requests to join, or requests its certificate.
+    Stranger,
+    Member { me: NodeId, directory: Directory },
+}
+
+/// A pool of connections to other nodes. Clones share state.
+#[derive(Clone)]
+pub struct Peers {
+    inner: Arc<Inner>,
+}
+
+struct Inner {
+    who: LocalSide,
+    /// `None` disables all calls.
+    credentials: Option<Credentials>,
+    idle: Mutex<BTreeMap<PoolKey, Vec<PooledConnection>>>,
+    connecting: Mutex<BTreeMap<PoolKey, usize>>,
+    refusals: Mutex<BTreeMap<SocketAddr, String>>,
+    removed: watch::Sender<Option<HelloRefusal>>,
+    removal_reports: Mutex<RemovalReports>,
+    untrusted: watch::Sender<Option<String>>,
+    /// See [`Peers::require_level`].
+    required_level: Mutex<Level>,
+}
+
+impl Peers {
+    pub fn of_member(me: NodeId, directory: Directory, credentials: Credentials) -> Self {
+        Self::new(LocalSide::Member { me, directory }, Some(credentials))
+    }
+
+    /// A client for requesting to join, or for requesting a certificate.
+    pub fn of_stranger(credentials: Credentials) -> Self {
+        Self::new(LocalSide::Stranger, Some(credentials))
+    }
+
+    /// A client for the founding node, which has no peers.
+    pub fn nobody() -> Self {
+        Self::new(LocalSide::Stranger, None)
+    }
+
+    fn new(who: LocalSide, credentials: Option<Credentials>) -> Self {
+        let (idle, connecting, refusals, removal_reports, required_level) = Default::default();
+        let (removed, untrusted) = (watch::channel(None).0, watch::channel(None).0);
+        let inner = Inner { who, credentials, idle, connecting, refusals, removed, removal_reports, untrusted, required_level };
+        Self { inner: Arc::new(inner) }
+    }
+
+    /// Set once enough peers have reported that this node was removed.
+    pub fn removed(&self) -> watch::Receiver<Option<HelloRefusal>> {
+        self.inner.removed.subscribe()
+    }
+
+    /// One peer's TLS error, if TLS fails with every member that can be reached.
+    pub fn untrusted(&self) -> Option<String> {
+        self.inner.untrusted.borrow().clone()
+    }
+
+    /// Sets the value of [`Peers::untrusted`].
+    pub fn set_untrusted(&self, why: Option<String>) {
+        self.inner.untrusted.send_replace(why);
+    }
+
+    /// The member's current address, if known.
+    pub fn address_of(&self, id: NodeId) -> Option<SocketAddr> {
+        match &self.inner.who {
+            LocalSide::Stranger => None,
+            LocalSide::Member { directory, .. } => directory.address_of(id),
+        }
+    }
+
+    /// Calls the node at `addr`, which must be `to` if that is given.
+    ///
+    /// If a pooled connection turns out to be dead, the request is repeated on a new one. Requests
+    /// must therefore be idempotent.
+    pub async fn call<Q: Ask>(
+        &self,
+        to: Option<NodeId>,
+        addr: SocketAddr,
+        asked: &Q,
+        within: Duration,
+    ) -> Result<Q::Answer, CallError> {
+        let question = QuestionFrame::of(asked).map_err(|source| CallError::TooLong { addr, source })?;
+        // Allow extra time for large requests, such as a whole configuration or a snapshot.
+        let within = within + travel_time(question.body.len());
+        let reply = timeout(within, self.ask((to, addr), &question)).await.unwrap_or_else(|_| {
+            // The other pooled connections to this address are probably dead too.
+            self.idle().remove(&(to, addr));
+            Err(CallError::Late { addr, within })
+        });
+        answer_of::<Q>(addr, reply?)
+    }
+
+    /// Calls whichever node is at `addr`, building the request from the CAs that it presents.
+    pub async fn call_showing<Q: Ask>(
+        &self,
+        addr: SocketAddr,
+        asked: impl FnOnce(&[Fingerprint]) -> Q,
+        within: Duration,
+    ) -> Result<Q::Answer, CallError> {
+        let exchanged = async {
+            let mut connected = self.connect((None, addr)).await?;
+            let question =
+                QuestionFrame::of(&asked(&connected.authorities)).map_err(|source| CallError::TooLong { addr, source })?;
+            self.check_reply(addr, exchange(&mut connected.stream, addr, &question).await?)
+        };
+        let reply = timeout(within, exchanged).await.unwrap_or(Err(CallError::Late { addr, within }));
+        answer_of::<Q>(addr, reply?)
+    }
+
+    async fn ask(&self, place: PoolKey, question: &QuestionFrame) -> Result<AnswerFrame, CallError> {
+        if let Some(mut kept) = self.take(place) {
+            match exchange(&mut kept.stream, place.1, question).await {
+                Ok(AnswerFrame::Refused(HelloRefusal::Stale)) | Err(_) => drop(self.idle().remove(&place)),
+                Ok(reply) => return self.answered(place, kept, reply),
+            }
+        }
+        let OpenConnection { stream, .. } = self.connect_apart(place).await?;
+        let mut kept = PooledConnection { stream, since: Instant::now() };
+        let reply = exchange(&mut kept.stream, place.1, question).await?;
+        self.answered(place, kept, reply)
+    }
+
+    fn answered(&self, place: PoolKey, kept: PooledConnection, reply: AnswerFrame) -> Result<AnswerFrame, CallError> {
+        let reply = self.check_reply(place.1, reply)?;
+        self.keep(place, kept);
+        Ok(reply)
+    }
+
+    fn check_reply(&self, addr: SocketAddr, reply: AnswerFrame) -> Result<AnswerFrame, CallError> {
+        match reply {
+            AnswerFrame::Refused(refusal) => Err(self.refused(addr, refusal)),
+            reply => Ok(reply),
+        }
+    }
+
+    fn take(&self, place: PoolKey) -> Option<PooledConnection> {
+        let mut idle = self.idle();
+        let kept = idle.get_mut(&place)?;
+        kept.retain(PooledConnection::is_good);
+        kept.pop()
+    }
+
+    fn keep(&self, place: PoolKey, kept: PooledConnection) {
+        let mut idle = self.idle();
+        let places = idle.entry(place).or_default();
+        if places.len() < PER_PEER {
+            places.push(kept);
+        }
+    }
+
+    /// Connects in a separate task. If the caller gives up, the connection goes into the pool.
+    async fn connect_apart(&self, place: PoolKey) -> Result<OpenConnection, CallError> {
+        let addr = place.1;
+        self.check_silence(addr)?;
+        let Some(turn) = ConnectPermit::take(self, place) else { return Err(CallError::Connecting { addr }) };
+        let (done, connected) = oneshot::channel();
+        let peers = self.clone();
+        tokio::spawn(async move {
+            let connected = timeout(CONNECT_DEADLINE, peers.connect(place)).await;
+            drop(turn);
+            let connected = connected.unwrap_or(Err(CallError::Late { addr, within: CONNECT_DEADLINE }));
+            if let Err(Ok(OpenConnection { stream, .. })) = done.send(connected) {
+                peers.keep(place, PooledConnection { stream, since: Instant::now() });
+            }
+        });
+        connected.await.unwrap_or(Err(CallError::Closed { addr }))
+    }
+
+    fn refused(&self, addr: SocketAddr, refusal: HelloRefusal) -> CallError {
+        self.idle().retain(|(_, kept), _| *kept != addr);
+        self.note_refusal(addr, &refusal.to_string());
+        if let (HelloRefusal::Removed { .. }, LocalSide::Member { me, directory }) = (&refusal, &self.inner.who)
+            && self.removal_reports().said_by(addr, refusal.clone(), directory.others(*me), BootClock.now())
+        {
+            self.inner.removed.send_if_modified(|removed| removed.replace(refusal.clone()).is_none());
+        }
+        CallError::Refused { addr, refusal }
+    }
+
+    fn check_silence(&self, addr: SocketAddr) -> Result<(), CallError> {
+        // Do not keep reconnecting to a peer that reported this node's removal.
+        match self.removal_reports().quiet(addr, BootClock.now()).cloned() {
+            Some(refusal) => Err(CallError::Refused { addr, refusal }),
+            None => Ok(()),
+        }
+    }
+
+    /// Logs a peer's refusal once, although it is called many times a second.
+    fn note_refusal(&self, addr: SocketAddr, why: &str) {
+        if matches!(self.inner.who, LocalSide::Stranger) {
+            // The caller reports the refusal.
+            return;
+        }
+        let former = self.refusals().insert(addr, why.to_owned());
+        if former.as_deref() != Some(why) {
+            tracing::warn!(%addr, why, "a peer rejects connections from this node");
+        }
+    }
+
+    fn idle(&self) -> MutexGuard<'_, BTreeMap<PoolKey, Vec<PooledConnection>>> {
+        self.inner.idle.lock().expect("the lock is not poisoned")
+    }
+
+    fn removal_reports(&self) -> MutexGuard<'_, RemovalReports> {
+        self.inner.removal_reports.lock().expect("the lock is not poisoned")
+    }
+
+    fn refusals(&self) -> MutexGuard<'_, BTreeMap<SocketAddr, String>> {
+        self.inner.refusals.lock().expect("the lock is not poisoned")
+    }
+}
+
+/// A permit for one concurrent connection attempt to a peer.
+struct ConnectPermit {
+    peers: Peers,
+    place: PoolKey,
+}
+
+impl ConnectPermit {
+    fn take(peers: &Peers, place: PoolKey) -> Option<Self> {
+        let mut connecting = peers.inner.connecting.lock().expect("the lock is not poisoned");
+        let count = connecting.entry(place).or_default();
+        if *count >= PER_PEER {
+            return None;
+        }
+        *count += 1;
+        Some(Self { peers: peers.clone(), place })
+    }
+}
+
+impl Drop for ConnectPermit {
+    fn drop(&mut self) {
+        let mut connecting = self.peers.inner.connecting.lock().expect("the lock is not poisoned");
+        if let Some(count) = connecting.get_mut(&self.place) {
+            *count -= 1;
+            if *count == 0 {
+                connecting.remove(&self.place);
+            }
+        }
+    }
+}
+
+async fn exchange(stream: &mut Stream, addr: SocketAddr, question: &QuestionFrame) -> Result<AnswerFrame, CallError> {
+    // Allow for the response frame's overhead.
+    let limit = question.topic.answer_limit() + 64;
+    write_frame(stream, question, MAX_FRAME_BYTES).await.map_err(|error| broken(addr, error))?;
+    let reply = read_frame(stream, limit).await.map_err(|error| broken(addr, error))?;
+    reply.ok_or(CallError::Closed { addr })
+}
+
+fn answer_of<Q: Ask>(addr: SocketAddr, reply: AnswerFrame) -> Result<Q::Answer, CallError> {
+    match reply {
+        AnswerFrame::Answer(bytes) => {
+            codec::decode(&bytes, Q::TOPIC.answer_limit()).map_err(|source| CallError::Answer { addr, source })
+        }
+        AnswerFrame::Refused(refusal) => Err(CallError::Refused { addr, refusal }),
+        AnswerFrame::Failed(why) => Err(CallError::Failed { addr, why }),
+    }
+}
+
+fn broken(addr: SocketAddr, error: FrameError) -> CallError {
+    let source = match error {
+        FrameError::Stream(error) => FrameError::Stream(handshake::explain(error)),
+        other => other,
+    };
+    CallError::Broken { addr, source }
+}

@@ -1,0 +1,79 @@
+//! Opens and accepts TLS 1.3 connections between nodes. All such connections are made here.
+
+use lvs_transport::{certificate::Certificate, fingerprint::fingerprint, io::handshake::{self, TlsStream}, tls::Credentials};
+use lvs_model::Fingerprint;
+use socket2::{SockRef, TcpKeepalive};
+use std::{
+    io,
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+
+/// TCP keepalive idle time. A machine that loses power never closes its connections.
+const ASKED_AFTER: Duration = Duration::from_secs(10);
+/// TCP keepalive probe count and interval.
+const ASKED_AGAIN: (u32, Duration) = (3, Duration::from_secs(5));
+
+/// A connection to another node. Boxed because the TLS state is large.
+pub type Stream = Box<TlsStream>;
+
+/// An outbound connection.
+pub struct OpenConnection {
+    pub stream: Stream,
+    /// The peer's certificate.
+    pub certificate: Certificate,
+    /// The CAs in the peer's chain.
+    pub authorities: Vec<Fingerprint>,
+}
+
+pub enum NotConnected {
+    Tcp(io::Error),
+    Tls(io::Error),
+}
+
+/// Connects to `addr`; members connect from their `own` address. Cancel-safe. The caller sets the
+/// timeout.
+pub async fn connect(addr: SocketAddr, own: Option<IpAddr>, credentials: &Credentials) -> Result<OpenConnection, NotConnected> {
+    let stream = reach(addr, own).await.and_then(prepared).map_err(NotConnected::Tcp)?;
+    let (stream, certificate) = handshake::connect(stream, credentials).await.map_err(NotConnected::Tls)?;
+    let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+    let authorities = chain.iter().skip(1).map(|der| fingerprint(der)).collect();
+    Ok(OpenConnection { stream: Box::new(stream), certificate, authorities })
+}
+
+/// An IPv6 host usually has several addresses. Bind to the registered one, or the peer would treat
+/// this node as a non-member.
+async fn reach(addr: SocketAddr, own: Option<IpAddr>) -> io::Result<TcpStream> {
+    let Some(own) = own.filter(|own| own.is_ipv6() && addr.is_ipv6()) else { return TcpStream::connect(addr).await };
+    let socket = TcpSocket::new_v6()?;
+    if let Err(error) = socket.bind(SocketAddr::new(own, 0)) {
+        // This node's address has changed and the cluster does not know yet.
+        tracing::debug!(%error, %own, "cannot bind to the registered address, letting the kernel choose");
+    }
+    socket.connect(addr).await
+}
+
+/// Accepts a TCP connection, before any handshake. Cancel-safe. The listener stays usable after an
+/// error.
+pub async fn accept(listener: &TcpListener) -> io::Result<(TcpStream, SocketAddr)> {
+    let (stream, from) = listener.accept().await?;
+    Ok((prepared(stream)?, from))
+}
+
+/// Runs the server side of the TLS handshake and returns the client's certificate, if any. The
+/// caller sets the timeout.
+pub async fn secure(stream: TcpStream, credentials: &Credentials) -> io::Result<(Stream, Option<Certificate>)> {
+    let (stream, certificate) = handshake::accept(stream, credentials).await?;
+    Ok((Box::new(stream), certificate))
+}
+
+/// Sets `TCP_NODELAY`, because each frame is a whole message, and `SO_KEEPALIVE`, because slots are
+/// limited and a machine that keeps rebooting would fill them with dead connections.
+fn prepared(stream: TcpStream) -> io::Result<TcpStream> {
+    stream.set_nodelay(true)?;
+    let (times, apart) = ASKED_AGAIN;
+    let keepalive = TcpKeepalive::new().with_time(ASKED_AFTER).with_interval(apart).with_retries(times);
+    SockRef::from(&stream).set_tcp_keepalive(&keepalive)?;
+    Ok(stream)
+}

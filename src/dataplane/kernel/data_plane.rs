@@ -1,0 +1,182 @@
+//! The [`DataPlane`] trait: reads kernel state and executes steps.
+
+use super::{
+    hash_order::HashedServices,
+    state::{IpvsService, KernelState, ServiceKey},
+    step::{IpvsStep, Step},
+};
+use lvs_base::io::durable::FileFault;
+use lvs_model::network::MODULE_PACKAGES;
+use std::{collections::BTreeMap, future::Future, io, path::PathBuf, time::Duration};
+
+/// An error while reading kernel state.
+#[derive(Debug, thiserror::Error)]
+pub enum DataPlaneError {
+    /// `ip_vs` is neither loaded nor loadable.
+    #[error(
+        "IPVS is not available and `modprobe ip_vs` failed ({modprobe}): install the kernel modules ({packages}), or remove the `director` role from this node's agent.toml",
+        packages = MODULE_PACKAGES
+    )]
+    NoIpvs {
+        /// The output of modprobe.
+        modprobe: String,
+    },
+    #[error("IPVS requires CAP_NET_ADMIN in this network namespace: run the agent as root")]
+    NotPermitted,
+    #[error("netlink: cannot {doing}")]
+    Netlink {
+        doing: &'static str,
+        #[source]
+        source: io::Error,
+    },
+    #[error("netlink: timed out after {0:?} while trying to {1}")]
+    Deadline(Duration, &'static str),
+    #[error("netlink: malformed response: {0}")]
+    Malformed(&'static str),
+    #[error("the IPVS tables changed during each of {0} attempts to read them")]
+    Unsteady(u32),
+    /// I/O error on a state file or a file under /proc.
+    #[error("cannot {doing} {path}")]
+    File {
+        doing: &'static str,
+        path: PathBuf,
+        #[source]
+        source: io::Error,
+    },
+    #[error("cannot read the addresses on lo")]
+    Addresses(#[source] super::io::address::AddressError),
+    /// An interface could not be created, or set up or down.
+    #[error(transparent)]
+    Interface(super::io::address::AddressError),
+    #[error(
+        "cannot decapsulate GUE without the kernel module `fou`: load it with `modprobe fou`, and run `lvs-agent configure` to load it at boot; if it is missing, install the kernel modules ({packages})",
+        packages = MODULE_PACKAGES
+    )]
+    NoFou,
+}
+
+impl From<FileFault> for DataPlaneError {
+    fn from(fault: FileFault) -> Self {
+        let FileFault { doing, path, source } = fault;
+        DataPlaneError::File { doing, path, source }
+    }
+}
+
+/// The reason why a step failed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum StepError {
+    /// The kernel rejected the step.
+    #[error("{explained} (errno {errno})")]
+    Refused {
+        /// Positive error number.
+        errno: i32,
+        /// The meaning of `errno` for this step, plus the kernel's extended error text if any.
+        explained: String,
+    },
+    /// The response was lost or timed out. Only reading the kernel again shows whether the step
+    /// took effect.
+    #[error("no response from the kernel: {0}")]
+    Unanswered(String),
+    /// A prerequisite step failed.
+    #[error("skipped because an earlier step failed: {0}")]
+    Voided(String),
+    /// A non-IPVS step failed, such as a file write or an address change.
+    #[error("{0}")]
+    Failed(String),
+}
+
+/// A failed step and its error.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("cannot {step}: {error}")]
+pub struct StepFailure {
+    pub step: Step,
+    pub error: StepError,
+}
+
+impl StepFailure {
+    /// Describes the first failure and counts the rest.
+    pub fn summary(failures: &[Self]) -> String {
+        match failures {
+            [] => "nothing failed".to_owned(),
+            [only] => only.to_string(),
+            [first, more @ ..] => format!("{first}, and {} more steps failed", more.len()),
+        }
+    }
+
+    /// Returns true if this failure suggests that the cached `tables` are stale: a cached entry was
+    /// missing, an uncached one existed, or the outcome is unknown.
+    pub(crate) fn casts_doubt_on(&self, tables: &BTreeMap<ServiceKey, IpvsService>) -> bool {
+        let Some(step) = self.step.ipvs() else { return false };
+        let StepError::Refused { errno, .. } = &self.error else { return true };
+        match (step, *errno) {
+            (_, libc::EEXIST) => true,
+            (_, libc::ESRCH) => tables.contains_key(step.service()),
+            // Only for destinations: for a service, ENOENT means a missing scheduler.
+            (IpvsStep::EditDest(..), libc::ENOENT) => true,
+            // Removal takes two requests, and the first may have succeeded.
+            (IpvsStep::RemoveDest(..), _) => true,
+            _ => false,
+        }
+    }
+}
+
+/// Tells [`DataPlane::observe`] whether to load IPVS and how much to read.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum IpvsUse {
+    /// For directors: load IPVS, and fail if that is impossible.
+    Required,
+    /// For other nodes: do not load IPVS, and report no services if it is not loaded.
+    IfLoaded,
+    /// Like `IfLoaded`, but skip the destinations, which is much faster. For a node that is about
+    /// to remove all its services.
+    ToRemove,
+}
+
+/// The result of [`DataPlane::check_drift`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum QuickLook {
+    /// The kernel matches the cache.
+    Same,
+    /// Another program may have changed the kernel. The cache has been updated, so
+    /// [`DataPlane::observe_cached`] returns the new state.
+    Changed,
+    /// The cache is unusable. Call [`DataPlane::observe`].
+    Unknown,
+}
+
+/// Read and write access to a kernel's LVS state.
+pub trait DataPlane: Send + 'static {
+    /// Reads the full state. Cancel-safe.
+    fn observe(&mut self, ipvs: IpvsUse) -> impl Future<Output = Result<KernelState, DataPlaneError>> + Send;
+
+    /// Like `observe`, but may return the last state read, updated with the steps executed since.
+    /// Large tables are slow to read. Cancel-safe.
+    fn recall(&mut self, ipvs: IpvsUse) -> impl Future<Output = Result<KernelState, DataPlaneError>> + Send {
+        self.observe(ipvs)
+    }
+
+    /// Compares the kernel with the cached state. Much cheaper than [`DataPlane::observe`], because
+    /// it reads only what changed. Drift that one call misses is found within the next forty.
+    /// Cancel-safe: the next call finds again whatever a cancelled one found.
+    fn look_quickly(&mut self) -> impl Future<Output = QuickLook> + Send;
+
+    /// Executes the steps in order, continues after failures, and returns the failed steps. Skips
+    /// steps whose prerequisite failed (see [`Step::depends_on`]). Not cancel-safe, but every wait
+    /// has a deadline.
+    fn execute(&mut self, steps: &[Step]) -> impl Future<Output = Vec<StepFailure>> + Send;
+
+    /// Makes the hash tables of these services independent of the order in which this director
+    /// added their destinations. Changes nothing that [`DataPlane::observe`] reports. Not
+    /// cancel-safe.
+    fn settle_hashing(&mut self, _hashed: &HashedServices) -> impl Future<Output = Result<(), StepError>> + Send {
+        async { Ok(()) }
+    }
+}
+
+/// Returns a `Skipped` failure for `step` if it depends on one of `failures`.
+pub(crate) fn voided(step: &Step, failures: &[StepFailure]) -> Option<StepFailure> {
+    failures
+        .iter()
+        .find(|failure| step.is_voided_by(&failure.step))
+        .map(|failure| StepFailure { step: step.clone(), error: StepError::Voided(failure.step.to_string()) })
+}

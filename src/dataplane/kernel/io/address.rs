@@ -1,0 +1,369 @@
+//! Adds, removes and lists interface addresses over rtnetlink, optionally with a kernel lifetime.
+
+use lvs_base::clock::{BootClock, BootInstant, Clock};
+use lvs_model::{host_prefix, is_one_network};
+use futures_util::StreamExt as _;
+use rtnetlink::{
+    Handle,
+    packet_core::{
+        ErrorMessage, NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE, NLM_F_REQUEST, NetlinkMessage,
+        NetlinkPayload,
+    },
+    packet_route::{
+        AddressFamily, RouteNetlinkMessage,
+        address::{AddressAttribute, AddressFlags, AddressMessage, AddressProtocol, CacheInfo},
+    },
+};
+use std::{
+    io,
+    net::{IpAddr, UdpSocket},
+    os::unix::net::UnixDatagram,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+mod error;
+mod several;
+mod vrf;
+
+pub use error::AddressError;
+
+/// The `IFA_PROTO` value that marks the agent's addresses, shown by a recent `ip address` as `proto
+/// 0x4c`. Kernels before 5.18 ignore it, so the guard also records its VIPs in a file.
+pub const MARK: u8 = 0x4c;
+/// The loopback interface, whose addresses belong to the real-server role.
+pub const LOOPBACK: &str = "lo";
+
+/// The kernel responds within microseconds. After this long the response is considered lost to a
+/// receive buffer overrun.
+const ANSWER_LIMIT: Duration = Duration::from_secs(1);
+/// Extra time to read a response after a timeout. The send call blocks while another process holds
+/// `rtnl_lock`, which can use up the timeout. The response is ready once the call returns.
+const READ_LIMIT: Duration = Duration::from_millis(20);
+/// An IPv4 address can be on an interface once per prefix length, so at most 33 times.
+const MOST_PREFIXES: usize = 33;
+/// The kernel's value for an infinite lifetime.
+const FOREVER: u32 = u32::MAX;
+
+/// The lifetime of a leased address, and the deadline for configuring it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ForLease {
+    pub valid_lft: Duration,
+    /// The end of the lease. No request is sent, retried or awaited after it.
+    pub until: BootInstant,
+}
+
+/// An address on an interface.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct InstalledAddress {
+    pub interface: String,
+    /// The interface index.
+    pub index: u32,
+    pub address: IpAddr,
+    /// Prefix length in bits.
+    pub prefix: u8,
+    /// The mark of the program that added it, such as [`MARK`]. `None` if unmarked or before Linux
+    /// 5.18.
+    pub proto: Option<u8>,
+    /// Remaining lifetime in seconds, or `None` if infinite.
+    pub valid_lft: Option<u32>,
+}
+
+impl InstalledAddress {
+    /// Returns true for a /32 or /128.
+    pub fn is_host(&self) -> bool {
+        self.prefix == host_prefix(&self.address)
+    }
+
+    /// Returns true if `other` is in this address's subnet.
+    pub fn is_in_network(&self, other: IpAddr) -> bool {
+        is_one_network(self.address, other, self.prefix)
+    }
+}
+
+/// Access to the addresses of this network namespace. Clones share one netlink socket.
+#[derive(Clone, Debug)]
+pub struct Addresses {
+    handle: Arc<Mutex<Handle>>,
+}
+
+impl Addresses {
+    /// Opens a netlink socket, driven by a task on the current runtime.
+    pub fn open() -> Result<Self, AddressError> {
+        let handle = connect().map_err(AddressError::Open)?;
+        Ok(Self { handle: Arc::new(Mutex::new(handle)) })
+    }
+
+    /// Adds or refreshes `address` on `interface` as a host address (/32 or /128). The kernel
+    /// removes it after `valid_lft`, rounded up to a second and up to 250 ms late. `None` means
+    /// never.
+    ///
+    /// A host address is its own subnet, so it is independent of the interface's other addresses.
+    pub async fn install(&self, interface: &str, address: IpAddr, valid_lft: Option<Duration>) -> Result<(), AddressError> {
+        self.put((interface, interface_index(interface)?), address, valid_lft, None, NLM_F_REPLACE).await
+    }
+
+    /// Like `install`, but bounded by a lease.
+    pub async fn install_for(&self, interface: &str, address: IpAddr, lease: ForLease) -> Result<(), AddressError> {
+        self.put((interface, interface_index(interface)?), address, Some(lease.valid_lft), Some(lease.until), NLM_F_REPLACE).await
+    }
+
+    /// Refreshes a leased address, adding it if it is missing. Returns true if it was present.
+    pub async fn refresh_for(&self, interface: &str, address: IpAddr, lease: ForLease) -> Result<bool, AddressError> {
+        // The kernel adds a missing address regardless of the flags. Only `NLM_F_EXCL`
+        // distinguishes the two cases (`inet_rtm_newaddr` in net/ipv4/devinet.c).
+        let on = (interface, interface_index(interface)?);
+        let put = |flag| self.put(on, address, Some(lease.valid_lft), Some(lease.until), flag);
+        match put(NLM_F_EXCL).await {
+            Ok(()) => Ok(false),
+            Err(AddressError::Kernel { source, .. }) if source.kind() == io::ErrorKind::AlreadyExists => {
+                put(NLM_F_REPLACE).await.map(|()| true)
+            }
+            Err(other) => Err(other),
+        }
+    }
+
+    async fn put(
+        &self,
+        (interface, index): (&str, u32),
+        address: IpAddr,
+        valid_lft: Option<Duration>,
+        until: Option<BootInstant>,
+        flag: u16,
+    ) -> Result<(), AddressError> {
+        let mut message = host_address(index, address);
+        let lifetime = valid_lft.map_or(FOREVER, whole_seconds);
+        let mut cache = CacheInfo::default();
+        cache.ifa_valid = lifetime;
+        // The VIP must not be chosen as a source address, because the real servers have it too.
+        // IPv4 uses the first address. IPv6 uses the best match unless it is deprecated (RFC 6724
+        // §5, rule 3).
+        cache.ifa_preferred = if address.is_ipv6() { 0 } else { lifetime };
+        message.attributes.push(AddressAttribute::Address(address));
+        message.attributes.push(AddressAttribute::CacheInfo(cache));
+        message.attributes.push(AddressAttribute::Protocol(AddressProtocol::Other(MARK)));
+        if address.is_ipv6() {
+            // The lease rules out duplicates, and duplicate address detection takes a second.
+            message.attributes.push(AddressAttribute::Flags(AddressFlags::Nodad));
+        }
+        let request = RouteNetlinkMessage::NewAddress(message);
+        let done = self.request_until(request, NLM_F_CREATE | flag, until).await.map(|_| ());
+        let what = || format!("add {address} to {interface}");
+        done.map_err(|source| AddressError::Kernel { what: what(), interface: interface.to_owned(), source })
+    }
+
+    /// Removes `address` from `interface`. Succeeds if either is already gone.
+    ///
+    /// An IPv4 address is removed for every prefix length: a VIP that another tool left as a /24
+    /// would still respond.
+    pub async fn remove(&self, interface: &str, address: IpAddr) -> Result<(), AddressError> {
+        let index = match interface_index(interface) {
+            Ok(index) => index,
+            Err(AddressError::NoInterface { .. }) => return Ok(()),
+            Err(other) => return Err(other),
+        };
+        for _ in 0..MOST_PREFIXES {
+            let mut message = host_address(index, address);
+            if address.is_ipv6() {
+                message.attributes.push(AddressAttribute::Address(address));
+            }
+            match self.request(RouteNetlinkMessage::DelAddress(message), 0).await {
+                Ok(_) => (),
+                Err(gone) if matches!(gone.raw_os_error(), Some(libc::EADDRNOTAVAIL | libc::ENODEV)) => return Ok(()),
+                Err(source) => {
+                    let what = format!("remove {address} from {interface}");
+                    return Err(AddressError::Kernel { what, interface: interface.to_owned(), source });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Lists the addresses of all interfaces.
+    pub async fn list(&self) -> Result<Vec<InstalledAddress>, AddressError> {
+        let socket = any_socket().map_err(AddressError::List)?;
+        let dump = RouteNetlinkMessage::GetAddress(AddressMessage::default());
+        let messages = self.request(dump, NLM_F_DUMP).await.map_err(AddressError::List)?;
+        let found = messages.iter().filter_map(|message| match message {
+            RouteNetlinkMessage::NewAddress(address) => installed(&socket, address),
+            _ => None,
+        });
+        Ok(found.collect())
+    }
+
+    /// Removes every address with the agent's mark that is not on `lo`, and returns them.
+    pub async fn remove_marked(&self) -> Result<Vec<InstalledAddress>, AddressError> {
+        let mut ours = self.list().await?;
+        ours.retain(|found| found.proto == Some(MARK) && found.interface != LOOPBACK);
+        for found in &ours {
+            self.remove(&found.interface, found.address).await?;
+        }
+        Ok(ours)
+    }
+
+    /// Sends one request and returns the messages that precede the acknowledgement.
+    ///
+    /// If the socket is broken, reopens it and retries once: the guard must always be able to
+    /// remove addresses.
+    pub(super) async fn request(&self, request: RouteNetlinkMessage, flags: u16) -> io::Result<Vec<RouteNetlinkMessage>> {
+        self.request_until(request, flags, None).await
+    }
+
+    /// Like [`Addresses::request`], but sends nothing after `until`.
+    async fn request_until(
+        &self,
+        request: RouteNetlinkMessage,
+        flags: u16,
+        until: Option<BootInstant>,
+    ) -> io::Result<Vec<RouteNetlinkMessage>> {
+        let handle = self.handle.lock().expect("lock is not poisoned").clone();
+        match exchange(handle, request.clone(), flags, answer_limit(until)?).await {
+            Err(lost) if matches!(lost.kind(), io::ErrorKind::ConnectionAborted | io::ErrorKind::TimedOut) => {
+                let limit = answer_limit(until)?;
+                tracing::warn!(error = %lost, "netlink socket failed, reopening it");
+                let handle = connect()?;
+                *self.handle.lock().expect("lock is not poisoned") = handle.clone();
+                exchange(handle, request, flags, limit).await
+            }
+            result => result,
+        }
+    }
+}
+
+/// Opens a netlink socket. Its task ends when the last handle is dropped.
+fn connect() -> io::Result<Handle> {
+    let (mut connection, handle, _) = rtnetlink::new_connection()?;
+    // Without these, a completed request would look like a broken connection.
+    connection.set_forward_ack(true);
+    connection.set_forward_done(true);
+    tokio::spawn(connection);
+    Ok(handle)
+}
+
+/// Returns the response timeout, or an error if the lease has expired.
+fn answer_limit(until: Option<BootInstant>) -> io::Result<Duration> {
+    let left = until.map_or(ANSWER_LIMIT, |until| (until - BootClock.now()).min(ANSWER_LIMIT));
+    if left.is_zero() { Err(io::Error::new(io::ErrorKind::Interrupted, "the lease has expired")) } else { Ok(left) }
+}
+
+async fn exchange(
+    mut handle: Handle,
+    request: RouteNetlinkMessage,
+    flags: u16,
+    limit: Duration,
+) -> io::Result<Vec<RouteNetlinkMessage>> {
+    let mut message = NetlinkMessage::from(request);
+    message.header.flags = NLM_F_REQUEST | NLM_F_ACK | flags;
+    // Fails only if the socket's task has ended.
+    let mut answers = handle.request(message).map_err(|_| io::Error::from(io::ErrorKind::ConnectionAborted))?;
+    let mut found = Vec::new();
+    loop {
+        let answer = match tokio::time::timeout(limit, answers.next()).await {
+            Err(_) => tokio::time::timeout(READ_LIMIT, answers.next()).await.map_err(|_| io::ErrorKind::TimedOut)?,
+            Ok(answer) => answer,
+        };
+        match answer.ok_or(io::ErrorKind::ConnectionAborted)?.payload {
+            NetlinkPayload::Error(ErrorMessage { code: Some(code), .. }) => {
+                return Err(io::Error::from_raw_os_error(-code.get()));
+            }
+            // An acknowledgement is an error without a code; a dump ends with `Done`.
+            NetlinkPayload::Error(_) | NetlinkPayload::Done(_) => return Ok(found),
+            NetlinkPayload::Overrun(_) => return Err(io::ErrorKind::ConnectionAborted.into()),
+            NetlinkPayload::InnerMessage(message) => found.push(message),
+            _ => (),
+        }
+    }
+}
+
+/// Builds a host address message with only `IFA_LOCAL`. Without `IFA_ADDRESS` the kernel deletes an
+/// IPv4 address regardless of its prefix (`inet_rtm_deladdr` in net/ipv4/devinet.c).
+fn host_address(index: u32, address: IpAddr) -> AddressMessage {
+    let mut message = AddressMessage::default();
+    message.header.index = index;
+    message.header.family = if address.is_ipv4() { AddressFamily::Inet } else { AddressFamily::Inet6 };
+    message.header.prefix_len = host_prefix(&address);
+    message.attributes.push(AddressAttribute::Local(address));
+    message
+}
+
+/// The lifetime that the kernel actually applies for `valid_lft`.
+pub fn lifetime(valid_lft: Duration) -> Duration {
+    Duration::from_secs(whole_seconds(valid_lft).into())
+}
+
+/// Rounds `lifetime` up to seconds, avoiding 0 (which the kernel rejects) and [`FOREVER`].
+fn whole_seconds(lifetime: Duration) -> u32 {
+    let seconds = lifetime.as_secs() + u64::from(lifetime.subsec_nanos() > 0);
+    u32::try_from(seconds).unwrap_or(u32::MAX).clamp(1, FOREVER - 1)
+}
+
+pub(super) fn installed(socket: &UnixDatagram, message: &AddressMessage) -> Option<InstalledAddress> {
+    let mut address = None;
+    let (mut proto, mut valid_lft) = (None, None);
+    for attribute in &message.attributes {
+        match attribute {
+            // On IPv4 `Local` is the address and `Address` its peer; IPv6 mostly has `Address` alone.
+            AddressAttribute::Local(local) => address = Some(*local),
+            AddressAttribute::Address(other) => address = address.or(Some(*other)),
+            AddressAttribute::Protocol(mark) => proto = Some(u8::from(*mark)),
+            AddressAttribute::CacheInfo(cache) => valid_lft = (cache.ifa_valid != FOREVER).then_some(cache.ifa_valid),
+            _ => (),
+        }
+    }
+    let index = message.header.index;
+    // Skip the address if its interface has just been removed.
+    let interface = rustix::net::netdevice::index_to_name(socket, index).ok()?;
+    Some(InstalledAddress { interface, index, address: address?, prefix: message.header.prefix_len, proto, valid_lft })
+}
+
+/// Returns true if `address` is configured on this host and can be bound.
+pub fn is_here(address: IpAddr) -> bool {
+    !UdpSocket::bind((address, 0)).is_err_and(|error| error.kind() == io::ErrorKind::AddrNotAvailable)
+}
+
+pub fn interface_index(interface: &str) -> Result<u32, AddressError> {
+    let index = any_socket().and_then(|socket| Ok(rustix::net::netdevice::name_to_index(&socket, interface)?));
+    index.map_err(|source| match source.raw_os_error() {
+        Some(libc::ENODEV) => AddressError::NoInterface { interface: interface.to_owned(), source },
+        _ => AddressError::Kernel { what: format!("find {interface}"), interface: interface.to_owned(), source },
+    })
+}
+
+/// A socket for the ioctls that map interface names and indexes. Any kind works.
+pub(super) fn any_socket() -> io::Result<UnixDatagram> {
+    UnixDatagram::unbound()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lifetime_rounds_up_and_avoids_zero_and_forever() {
+        let seconds = |millis| whole_seconds(Duration::from_millis(millis));
+        assert_eq!([0, 1, 294, 1000, 1001, 2000].map(seconds), [1, 1, 1, 1, 2, 2]);
+        assert_eq!(whole_seconds(Duration::from_secs(1 << 40)), FOREVER - 1);
+    }
+
+    #[tokio::test]
+    async fn missing_interface_fails_install_but_not_remove() {
+        let addresses = Addresses::open().unwrap();
+        let vip = IpAddr::from([192, 0, 2, 10]);
+        let refused = addresses.install("no-such-if", vip, None).await.unwrap_err();
+        assert!(refused.to_string().contains("`no-such-if`"), "{refused}");
+        addresses.remove("no-such-if", vip).await.unwrap();
+    }
+
+    #[test]
+    fn address_is_local_if_it_can_be_bound() {
+        assert!(is_here(IpAddr::from([127, 0, 0, 1])));
+        assert!(!is_here(IpAddr::from([192, 0, 2, 10])));
+    }
+
+    #[tokio::test]
+    async fn loopback_is_listed_with_its_address() {
+        let list = Addresses::open().unwrap().list().await.unwrap();
+        let found = list.iter().find(|found| found.interface == LOOPBACK && found.address == IpAddr::from([127, 0, 0, 1]));
+        assert_eq!(found.map(|found| (found.prefix, found.valid_lft)), Some((8, None)), "{list:?}");
+    }
+}

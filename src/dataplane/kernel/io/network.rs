@@ -1,0 +1,157 @@
+//! Reads the interfaces and addresses that this node publishes by gossip.
+
+use super::{
+    address::{AddressError, Addresses, InstalledAddress, LOOPBACK, MARK},
+    tunnels::is_without_arp,
+    virtual_links::below,
+};
+use crate::kernel::own_address::is_link_local;
+use lvs_model::NodeNetwork;
+use rtnetlink::{
+    packet_core::NLM_F_DUMP,
+    packet_route::{
+        RouteNetlinkMessage,
+        link::{LinkAttribute, LinkExtentMask, LinkFlags, LinkMessage, Prop},
+    },
+};
+use std::{collections::BTreeSet, net::IpAddr};
+
+/// Lists all interface names. The netlink dump may contain kinds of interface that the decoder
+/// rejects.
+pub(super) const INTERFACES: &str = "/proc/self/net/dev";
+
+impl Addresses {
+    pub async fn network(&self) -> Result<NodeNetwork, AddressError> {
+        let text = std::fs::read_to_string(INTERFACES).map_err(AddressError::Interfaces)?;
+        let mut interfaces = names(&text);
+        interfaces.extend(self.alternative_names().await?);
+        let lasting = self.list().await?.into_iter().filter(is_lasting);
+        let (told, others): (Vec<_>, Vec<_>) = lasting.partition(|found| is_own(found) && !is_unheard(found));
+        let addresses = told.into_iter().map(|found| found.address).collect();
+        let in_vrf = self.vrf_tables().await?.into_keys().collect();
+        Ok(NodeNetwork { interfaces, in_vrf, addresses, more_addresses: !others.is_empty(), ..NodeNetwork::default() })
+    }
+
+    /// Returns true if an interface other than `lo` has this address as part of a subnet.
+    pub async fn is_on_network(&self, address: IpAddr) -> Result<bool, AddressError> {
+        let stands = |found: &InstalledAddress| found.address == address && found.interface != LOOPBACK && !found.is_host();
+        Ok(self.list().await?.iter().any(stands))
+    }
+
+    /// The MTU of the interface that has this address, if any.
+    pub async fn mtu_at(&self, address: IpAddr) -> Result<Option<u32>, AddressError> {
+        let found = self.list().await?.into_iter().find(|found| found.address == address && found.interface != LOOPBACK);
+        let read = found.and_then(|found| std::fs::read_to_string(format!("/sys/class/net/{}/mtu", found.interface)).ok());
+        Ok(read.and_then(|text| text.trim().parse().ok()))
+    }
+
+    /// Returns whether the interface is up with a carrier, or `None` if it does not exist.
+    pub async fn has_carrier(&self, interface: &str) -> Result<Option<bool>, AddressError> {
+        let mut all = LinkMessage::default();
+        all.attributes.push(LinkAttribute::ExtMask(vec![LinkExtentMask::SkipStats]));
+        let messages = self.request(RouteNetlinkMessage::GetLink(all), NLM_F_DUMP).await.map_err(AddressError::Interfaces)?;
+        let is_named = |attribute: &LinkAttribute| matches!(attribute, LinkAttribute::IfName(name) if name == interface);
+        let link = messages.into_iter().find_map(|message| match message {
+            RouteNetlinkMessage::NewLink(link) if link.attributes.iter().any(is_named) => Some(link),
+            _ => None,
+        });
+        Ok(link.map(|link| link.header.flags.contains(LinkFlags::LowerUp)))
+    }
+
+    /// Alternative names (`ip link property`), which the kernel accepts like names.
+    async fn alternative_names(&self) -> Result<BTreeSet<String>, AddressError> {
+        let mut all = LinkMessage::default();
+        all.attributes.push(LinkAttribute::ExtMask(vec![LinkExtentMask::SkipStats]));
+        let messages = self.request(RouteNetlinkMessage::GetLink(all), NLM_F_DUMP).await.map_err(AddressError::Interfaces)?;
+        let links = messages.into_iter().filter_map(|message| match message {
+            RouteNetlinkMessage::NewLink(link) => Some(link.attributes),
+            _ => None,
+        });
+        let properties = links.flatten().filter_map(|attribute| match attribute {
+            LinkAttribute::PropList(properties) => Some(properties),
+            _ => None,
+        });
+        let names = properties.flatten().filter_map(|property| match property {
+            Prop::AltIfName(name) => Some(name),
+            _ => None,
+        });
+        Ok(names.collect())
+    }
+}
+
+/// Parses /proc/net/dev: two header lines, then a name, a colon and counters per interface. Skips
+/// the macvlan links that the agent creates for VIPs.
+pub(super) fn names(text: &str) -> BTreeSet<String> {
+    let names = text.lines().skip(2).filter_map(|line| Some(line.split_once(':')?.0.trim_start()));
+    names.filter(|name| below(name).is_none()).map(str::to_owned).collect()
+}
+
+/// Returns true for a permanent address of this host. Addresses on `lo` are excluded, since an
+/// operator may have put a VIP there.
+pub fn is_own(found: &InstalledAddress) -> bool {
+    found.interface != LOOPBACK && is_lasting(found)
+}
+
+/// Returns true for a global address that is not one of the agent's VIPs. A VIP on a director has
+/// the agent's mark or, on kernels without marks, is a host address with a lifetime.
+fn is_lasting(found: &InstalledAddress) -> bool {
+    let leased = found.is_host() && found.valid_lft.is_some();
+    found.proto != Some(MARK) && !leased && is_global(found.address)
+}
+
+/// Returns true for a host address on an interface without ARP, which no neighbour can resolve. A
+/// real server may have a VIP there in addition to `lo`.
+pub fn is_unheard(found: &InstalledAddress) -> bool {
+    found.is_host() && is_without_arp(&found.interface)
+}
+
+fn is_global(address: IpAddr) -> bool {
+    !is_link_local(address) && !address.is_loopback()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parses_interface_names() {
+        let text = "Inter-|   Receive\n face |bytes\n    lo:  100 0\n  eth0: 1 2\nvip4-51-2: 1 2\naVeryLongName15:3 4\n";
+        assert_eq!(names(text), ["aVeryLongName15", "eth0", "lo"].map(str::to_owned).into());
+    }
+
+    #[test]
+    fn own_addresses_exclude_vips_and_link_local() {
+        let found = |interface: &str, address: &str, prefix, proto, valid_lft| InstalledAddress {
+            interface: interface.to_owned(),
+            index: 2,
+            address: address.parse().unwrap(),
+            prefix,
+            proto,
+            valid_lft,
+        };
+        for (address, own) in [
+            (found("eth0", "10.0.0.11", 24, None, None), true),
+            (found("eth0", "10.0.0.11", 24, Some(3), Some(3600)), true),
+            (found("eth0", "10.0.0.100", 32, Some(MARK), Some(1)), false),
+            (found("eth0", "10.0.0.100", 32, None, Some(1)), false),
+            (found("eth0", "10.0.0.100", 32, None, None), true),
+            (found("lo", "10.0.0.100", 32, None, None), false),
+            (found("eth0", "169.254.1.1", 16, None, None), false),
+            (found("eth0", "fe80::1", 64, None, None), false),
+            (found("eth0", "2001:db8::1", 64, None, None), true),
+        ] {
+            assert_eq!(is_own(&address), own, "{address:?}");
+        }
+        let on_lo = [("10.255.0.11", 32, None), ("10.0.0.100", 32, Some(MARK)), ("127.0.0.1", 8, None)];
+        let on_lo = on_lo.map(|(address, prefix, proto)| found("lo", address, prefix, proto, None));
+        assert_eq!(on_lo.each_ref().map(is_lasting), [true, false, false], "the first can be a source address");
+    }
+
+    #[tokio::test]
+    async fn network_lists_loopback_but_not_its_address() {
+        let (addresses, localhost) = (Addresses::open().unwrap(), IpAddr::from([127, 0, 0, 1]));
+        let network = addresses.network().await.unwrap();
+        assert!(network.interfaces.contains(LOOPBACK) && !network.more, "{network:?}");
+        assert!(!network.addresses.contains(&localhost) && !addresses.is_on_network(localhost).await.unwrap());
+    }
+}

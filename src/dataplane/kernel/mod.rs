@@ -1,0 +1,36 @@
+//! The kernel state that LVS needs, and the [`DataPlane`] trait that reads and changes it.
+//!
+//! `Linux` and `FakeDataPlane` implement the trait. One contract test suite runs against both.
+
+mod data_plane;
+#[cfg(any(test, feature = "testing"))]
+mod fake;
+mod family;
+pub mod fence;
+pub mod hash_order;
+pub mod io;
+pub mod listing;
+pub mod own_address;
+pub(crate) mod readings;
+mod route;
+pub mod settings;
+pub mod state;
+mod step;
+mod sync_daemon;
+pub mod sync_message;
+pub mod table_size;
+mod vip_way;
+
+pub use data_plane::{DataPlane, DataPlaneError, IpvsUse, QuickLook, StepError, StepFailure};
+#[cfg(any(test, feature = "testing"))]
+pub use fake::FakeDataPlane;
+pub use family::Family;
+pub use route::{
+    Endpoint, FilterLimit, FilteredDirector, FilteredService, OtherSenders, ReplyFilter, ReplyMark, ReplyRoute, ReturnPathState,
+    Selector,
+};
+pub use state::{Dest, DestKey, Forward, IpvsService, KernelState, ServiceKey, ServiceOptions};
+pub use step::{AddressStep, IpvsStep, RouteStep, SettingStep, Step};
+pub use sync_daemon::{OUTDATED, STOPPED, SyncDaemon};
+pub use sync_message::{Intake, SyncedConnection};
+pub use vip_way::VipWay;

@@ -1,0 +1,45 @@
+//! The IPVS services that belong to the cluster. No I/O.
+
+use crate::kernel::ServiceKey;
+use lvs_model::{Listener, state::RuleSet};
+use serde::{Deserialize, Serialize};
+use std::{collections::BTreeSet, net::IpAddr};
+
+/// Services on these addresses or marks belong to the cluster, regardless of who created them.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Claims {
+    /// Addresses of VIP groups.
+    pub vips: BTreeSet<IpAddr>,
+    /// Firewall marks of services.
+    #[serde(default)]
+    pub marks: BTreeSet<u32>,
+}
+
+impl Claims {
+    /// The VIPs and marks in a configuration.
+    pub fn of(rules: &RuleSet) -> Self {
+        let marks = rules.services.values().filter_map(|service| match service.listener {
+            Listener::Mark(mark) => Some(mark),
+            Listener::Ports(..) => None,
+        });
+        Self { vips: rules.vips.values().flat_map(|group| &group.addresses).copied().collect(), marks: marks.collect() }
+    }
+
+    /// Returns true if the service belongs to the cluster.
+    pub fn has(&self, key: &ServiceKey) -> bool {
+        match key {
+            ServiceKey::Address { address, .. } => self.vips.contains(address),
+            ServiceKey::Mark { mark, .. } => self.marks.contains(mark),
+        }
+    }
+
+    pub fn with(&self, others: &Self) -> Self {
+        Self { vips: &self.vips | &others.vips, marks: &self.marks | &others.marks }
+    }
+
+    /// Keeps the VIPs and marks that match the predicates.
+    pub fn retain(&mut self, vip: impl FnMut(&IpAddr) -> bool, mark: impl FnMut(&u32) -> bool) {
+        self.vips.retain(vip);
+        self.marks.retain(mark);
+    }
+}

@@ -1,0 +1,108 @@
+//! Counts the connections to individual real servers from the directors' IPVS listings. No I/O.
+
+use super::desired::{dest_key, service_keys};
+use crate::kernel::{ServiceKey, listing::{ListedDest, ListedService, Listing}};
+use lvs_model::{Protocol, state::{ClusterState, Target}};
+use std::collections::BTreeMap;
+
+/// The connections to one real server of one service, across all directors.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct ServerConnections {
+    /// Connections that may be in use.
+    pub open: u64,
+    /// Persistence templates.
+    pub persistent: u64,
+    /// True if any director still sends it new connections.
+    pub takes_new: bool,
+}
+
+/// Counts connections for each target that exists. `tables` has one listing per director.
+pub fn connections<'a>(state: &ClusterState, targets: &[Target], tables: &'a [Listing]) -> BTreeMap<Target, ServerConnections> {
+    let by_key = |table: &'a Listing| -> BTreeMap<ServiceKey, &'a ListedService> {
+        table.services.iter().map(|service| (service.key, service)).collect()
+    };
+    let tables: Vec<_> = tables.iter().map(by_key).collect();
+    let count = |target: &Target| {
+        let service = state.rules.services.get(&target.service)?;
+        let server = service.servers.get(&target.server)?;
+        let mut sum = ServerConnections::default();
+        for key in service_keys(state, service) {
+            let wanted = dest_key(server, &key);
+            let listed = tables.iter().filter_map(|table| table.get(&key));
+            let dests: Vec<&ListedDest> = listed.flat_map(|service| &service.dests).filter(|dest| dest.key == wanted).collect();
+            sum.open += together(state, dests.iter().map(|dest| open(&key, dest)));
+            sum.persistent += together(state, dests.iter().map(|dest| u64::from(dest.persistent)));
+            sum.takes_new |= dests.iter().any(|dest| dest.dest.weight > 0);
+        }
+        Some((target.clone(), sum))
+    };
+    targets.iter().filter_map(count).collect()
+}
+
+/// Combines the directors' counts. With connection sync each director has all connections, so take
+/// the maximum.
+fn together(state: &ClusterState, each: impl Iterator<Item = u64>) -> u64 {
+    if state.rules.ipvs.sync.is_some() { each.max().unwrap_or_default() } else { each.sum() }
+}
+
+/// The connections to a destination that may be in use. IPVS counts every UDP flow as inactive
+/// (`ip_vs_bind_dest` in `net/netfilter/ipvs/ip_vs_conn.c`). A mark service may carry UDP too, and
+/// waiting two minutes for a closed TCP connection is better than cutting a flow.
+fn open(key: &ServiceKey, dest: &ListedDest) -> u64 {
+    let inactive = match key {
+        ServiceKey::Address { protocol: Protocol::Tcp | Protocol::Sctp, .. } => 0,
+        ServiceKey::Address { protocol: Protocol::Udp, .. } | ServiceKey::Mark { .. } => dest.inactive,
+    };
+    u64::from(dest.active) + u64::from(inactive)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{kernel::{Dest, Family, ServiceOptions, listing::Counters}, reconcile::fixture::{cluster, dest, http, service_key, target, vip}};
+    use lvs_model::{ConnectionSync, ForwardMethod, Scheduler, Weight};
+
+    fn table(key: ServiceKey, weight: u16, active: [u32; 2]) -> Listing {
+        let listed = |(number, active)| ListedDest {
+            key: dest(number),
+            dest: Dest::plain(Weight(weight), ForwardMethod::Dr),
+            active,
+            inactive: 100,
+            persistent: 1,
+            counters: Counters::default(),
+        };
+        let service = ListedService {
+            key,
+            options: ServiceOptions::plain(&Scheduler::Rr, Family::V4),
+            counters: Counters::default(),
+            dests: [21, 22].into_iter().zip(active).map(listed).collect(),
+        };
+        Listing { services: vec![service], ..Listing::default() }
+    }
+
+    #[test]
+    fn sums_one_servers_connections_across_directors() {
+        let tables = [table(http(), 0, [3, 50]), table(http(), 0, [1, 50]), table(service_key(81), 1, [9, 9])];
+        let count = |tables: &[Listing]| connections(&cluster(), &[target("r1"), target("r9")], tables);
+        let summed = ServerConnections { open: 4, persistent: 2, takes_new: false };
+        assert_eq!(count(&tables), [(target("r1"), summed)].into());
+        assert!(count(&[table(http(), 0, [0, 0]), table(http(), 1, [0, 0])])[&target("r1")].takes_new, "one director is late");
+    }
+
+    #[test]
+    fn synced_connections_count_once() {
+        let mut state = cluster();
+        state.rules.ipvs.sync = Some(ConnectionSync::default());
+        let counted = connections(&state, &[target("r1")], &[table(http(), 0, [3, 50]), table(http(), 0, [1, 50])]);
+        assert_eq!(counted, [(target("r1"), ServerConnections { open: 3, persistent: 1, takes_new: false })].into());
+    }
+
+    #[test]
+    fn inactive_entries_count_for_udp_and_marks() {
+        let table = table(http(), 0, [3, 0]);
+        let of = |key: &ServiceKey| open(key, &table.services[0].dests[0]);
+        let by = |protocol| of(&ServiceKey::Address { protocol, address: vip(), port: 80 });
+        assert_eq!(Protocol::ALL.map(by), [3, 103, 3]);
+        assert_eq!(of(&ServiceKey::Mark { mark: 8, family: Family::V4 }), 103);
+    }
+}

@@ -1,0 +1,151 @@
+//! A director's decision about a real server: in or out of rotation, and why.
+
+use lvs_model::{shared::Shared, NodeName, ServiceName, Weight, state::Target};
+use arcstr::ArcStr;
+use std::{collections::BTreeMap, fmt};
+
+/// Whether this director forwards to a real server.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Presence {
+    /// In rotation.
+    In {
+        /// 0 means no new connections.
+        weight: Weight,
+    },
+    /// Still in rotation because its state is not known yet.
+    Kept {
+        weight: Weight,
+    },
+    /// Down, but kept in rotation because too few servers would remain.
+    Spared {
+        weight: Weight,
+    },
+    /// Out of rotation.
+    Out(OutReason),
+}
+
+/// The reason why a real server is out of rotation.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum OutReason {
+    /// The verdict is down. Holds the votes behind that verdict.
+    Down(String),
+    /// There is no verdict yet.
+    NotJudged,
+    /// Its agent reports that the VIP is not ready.
+    VipNotInPlace(String),
+    /// Its agent has not reported VIP readiness yet.
+    NoWord(NodeName),
+    /// No node has its address, and it is not agentless.
+    NoAgent,
+    /// This director cannot reach it, regardless of the verdict.
+    PathFault(String),
+    /// The service is below its quorum and the sorry server has taken over. Holds the details.
+    QuorumLost(String),
+    /// This node is a real server of the service itself, and does not hold the VIP.
+    NotHolder,
+    /// An administrator has disabled it.
+    Disabled,
+}
+
+impl fmt::Display for OutReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            OutReason::Down(votes) => f.pad(votes),
+            OutReason::NotJudged => f.pad("waiting for the first health check results"),
+            OutReason::VipNotInPlace(why) => write!(f, "VIP not ready on the server: {why}"),
+            OutReason::NoWord(node) => write!(f, "waiting for {node} to report that the VIP is ready"),
+            OutReason::NoAgent => f.pad("no node has this address: run `lvs-agent join` on the server, or mark it agentless"),
+            OutReason::PathFault(why) => write!(f, "path fault, unreachable from this director: {why}"),
+            OutReason::QuorumLost(how) => write!(f, "the service is below its quorum: {how}"),
+            OutReason::NotHolder => f.pad("this director is also a real server of the service and does not hold the VIP"),
+            OutReason::Disabled => f.pad("disabled by an administrator"),
+        }
+    }
+}
+
+/// A server's rotation state and the reason for it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Decision {
+    pub target: Target,
+    pub presence: Presence,
+    /// One line. Most servers of a service share the same string.
+    pub reason: ArcStr,
+    /// Additions to the reason, each after a semicolon. Usually empty.
+    pub remarks: ArcStr,
+    /// During slow start, the percentage of its weight that the server has.
+    pub slow_start: Option<u8>,
+}
+
+impl Decision {
+    /// The reason with its remarks.
+    pub fn why(&self) -> String {
+        format!("{}{}", self.reason, self.remarks)
+    }
+
+    /// Appends a remark.
+    pub(super) fn add_reason(&mut self, more: impl fmt::Display) {
+        self.remarks = arcstr::format!("{}; {more}", self.remarks);
+    }
+
+    /// Takes the server out, replacing any earlier decision.
+    pub(super) fn take_out(&mut self, why: OutReason) {
+        (self.reason, self.remarks, self.presence) = (why.to_string().into(), ArcStr::new(), Presence::Out(why));
+    }
+}
+
+/// The decisions for all servers. Those of unchanged services are shared with earlier results.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Decisions {
+    /// One list per service that has servers, sorted by service and then server name.
+    services: Vec<Shared<Vec<Decision>>>,
+}
+
+impl Decisions {
+    /// Iterates in order of service and server.
+    pub fn iter(&self) -> impl Iterator<Item = &Decision> {
+        self.services.iter().flat_map(|decisions| decisions.iter())
+    }
+
+    pub fn of(&self, service: &ServiceName) -> &[Decision] {
+        let found = self.services.binary_search_by_key(&service, |decisions| &decisions[0].target.service);
+        found.map_or(&[], |at| &self.services[at])
+    }
+
+    pub fn find(&self, target: &Target) -> Option<&Decision> {
+        let decisions = self.of(&target.service);
+        decisions.binary_search_by(|decision| decision.target.cmp(target)).ok().map(|at| &decisions[at])
+    }
+
+    /// Returns true unless every server is still waiting for its first verdict or readiness report.
+    pub fn are_informed(&self) -> bool {
+        let waits = |decision: &Decision| matches!(decision.presence, Presence::Out(OutReason::NotJudged | OutReason::NoWord(_)));
+        self.services.is_empty() || !self.iter().all(waits)
+    }
+
+    /// Appends a service's decisions. Services must be pushed in order.
+    pub(super) fn push(&mut self, decisions: &Shared<Vec<Decision>>) {
+        self.services.extend((!decisions.is_empty()).then(|| decisions.clone()));
+    }
+}
+
+/// Accepts decisions in any order.
+impl FromIterator<Decision> for Decisions {
+    fn from_iter<T: IntoIterator<Item = Decision>>(decisions: T) -> Self {
+        let mut services: BTreeMap<ServiceName, BTreeMap<Target, Decision>> = BTreeMap::new();
+        for decision in decisions {
+            services.entry(decision.target.service.clone()).or_default().insert(decision.target.clone(), decision);
+        }
+        let in_order = |decisions: BTreeMap<Target, Decision>| Shared::from(decisions.into_values().collect::<Vec<_>>());
+        Self { services: services.into_values().map(in_order).collect() }
+    }
+}
+
+impl Presence {
+    /// The weight, or `None` if the server is out.
+    pub fn weight(&self) -> Option<Weight> {
+        match self {
+            Presence::In { weight } | Presence::Kept { weight } | Presence::Spared { weight } => Some(*weight),
+            Presence::Out(_) => None,
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! The settings for `source_nat` on a director, chosen so that other services are unaffected. No
+//! I/O.
+//!
+//! Masquerading needs IPVS to keep conntrack entries. For IPv4 that is a flag of the destination.
+//! IPv6 has only the sysctl for all services, so there the table exempts those whose responses
+//! bypass the director: conntrack would mark their packets invalid, and delay a reused port by 1 s.
+
+mod local_clients;
+
+use super::{Desired, DesiredInput, dest_key, service_keys, with_sorry_server};
+use crate::kernel::{Family, ServiceKey, settings::{RESCHEDULING, Setting, source_nat::{CONNTRACK, Element, tables, track_all_services}}};
+use lvs_model::{ForwardMethod, Listener, RealServer, Service};
+use std::{
+    collections::BTreeSet,
+    net::{IpAddr, SocketAddr},
+};
+
+/// Whether the destination needs the conntrack flag.
+pub(super) fn is_flagged(server: &RealServer) -> bool {
+    server.forward == ForwardMethod::SourceNat && server.address.is_ipv4()
+}
+
+/// Adds the tables and sysctls. `configured` holds the settings from the cluster file.
+pub(super) fn translate(input: &DesiredInput<'_>, chosen: &[Setting], desired: &mut Desired) {
+    desired.settings.extend(local_clients::settings(input, desired));
+    let is_ours = !operator_tracks(input, chosen);
+    if is_ours && input.observed.former_settings.contains_key(CONNTRACK) {
+        // If the agent itself enabled conntrack, that must not block `conn_reuse_mode`.
+        desired.settings.iter_mut().filter(|setting| setting.unless == Some(CONNTRACK)).for_each(|setting| setting.unless = None);
+    }
+    let mut servers = BTreeSet::new();
+    for service in services(input).filter(|service| has(service, ForwardMethod::SourceNat)) {
+        let keys = service_keys(&input.state, service);
+        servers.extend(keys.iter().flat_map(|key| dests(service, key, ForwardMethod::SourceNat)));
+    }
+    if servers.is_empty() {
+        return;
+    }
+    let mut elements = exceptions(input, &servers);
+    elements.extend(servers.iter().copied().map(Element::Server));
+    let needs_sysctl = servers.iter().any(SocketAddr::is_ipv6) && is_ours;
+    if needs_sysctl {
+        elements.extend(shields(input, desired));
+    }
+    desired.settings.extend(tables(&elements));
+    if needs_sysctl {
+        // Rescheduling a reused port costs its first SYN wherever a half-seen connection stays tracked.
+        if elements.iter().any(|element| matches!(element, Element::OneWay(_))) {
+            desired.settings.retain(|setting| setting.name != RESCHEDULING[1].name);
+        }
+        desired.settings.push(track_all_services());
+    }
+}
+
+/// The plain NAT services that share a server and port with source NAT.
+fn exceptions(input: &DesiredInput<'_>, servers: &BTreeSet<SocketAddr>) -> Vec<Element> {
+    let mut elements = Vec::new();
+    for service in services(input).filter(|service| has(service, ForwardMethod::Nat)) {
+        for key in service_keys(&input.state, service) {
+            // Port 0 stands for the port that the client asked for.
+            let shared = dests(service, &key, ForwardMethod::Nat).flat_map(|dest| {
+                servers.range(dest..=SocketAddr::new(dest.ip(), if dest.port() == 0 { u16::MAX } else { dest.port() }))
+            });
+            elements.extend(shared.map(|server| Element::Plain(key, *server)));
+        }
+    }
+    if !elements.is_empty() {
+        for service in services(input).filter(|service| has(service, ForwardMethod::SourceNat)) {
+            let keys = service_keys(&input.state, service).into_iter().filter(|key| !is_on_all_ports(key));
+            let keys = keys.filter(|key| dests(service, key, ForwardMethod::SourceNat).next().is_some());
+            elements.extend(keys.map(Element::Translated));
+        }
+    }
+    elements
+}
+
+/// Keeps conntrack away from the services with direct routing or tunnels.
+///
+/// Marks are set after conntrack has run, and servers are chosen later still. A service that can
+/// only be told from a translated one in these ways stays tracked, as [`Element::OneWay`].
+fn shields(input: &DesiredInput<'_>, desired: &Desired) -> Vec<Element> {
+    let translates = |service: &Service| with_sorry_server(service).any(|server| server.forward.translates());
+    let (mut translated, mut marked) = (BTreeSet::<IpAddr>::new(), BTreeSet::<IpAddr>::new());
+    for service in services(input).filter(|service| translates(service)) {
+        let vips = if matches!(service.listener, Listener::Mark(_)) { &mut marked } else { &mut translated };
+        vips.extend(input.state.rules.addresses_of(service));
+    }
+    let mut elements = Vec::new();
+    for service in services(input).filter(|service| with_sorry_server(service).any(|server| !server.forward.translates())) {
+        for key in service_keys(&input.state, service).into_iter().filter(|key| desired.services.contains_key(key)) {
+            let overlaps = |vip: IpAddr| marked.contains(&vip) || is_on_all_ports(&key) && translated.contains(&vip);
+            let stays_tracked = translates(service) || key.address().is_none_or(overlaps);
+            elements.push(if stays_tracked { Element::OneWay(key) } else { Element::Untracked(key) });
+        }
+    }
+    elements
+}
+
+/// Returns true if the sysctl would be on even without source NAT.
+fn operator_tracks(input: &DesiredInput<'_>, chosen: &[Setting]) -> bool {
+    let chosen = chosen.iter().find(|setting| setting.name == CONNTRACK).map(|setting| &*setting.value);
+    chosen.or_else(|| input.observed.original_setting(CONNTRACK)).is_some_and(|value| value != "0")
+}
+
+fn services<'a>(input: &'a DesiredInput<'_>) -> impl Iterator<Item = &'a Service> {
+    input.state.rules.services.values().map(|service| -> &Service { service })
+}
+
+fn has(service: &Service, method: ForwardMethod) -> bool {
+    with_sorry_server(service).any(|server| server.forward == method)
+}
+
+fn dests(service: &Service, key: &ServiceKey, method: ForwardMethod) -> impl Iterator<Item = SocketAddr> {
+    let servers = with_sorry_server(service);
+    let servers = servers.filter(move |server| server.forward == method && Family::of(&server.address) == key.family());
+    servers.map(|server| dest_key(server, key)).map(|dest| SocketAddr::new(dest.address, dest.port))
+}
+
+fn is_on_all_ports(key: &ServiceKey) -> bool {
+    matches!(key, ServiceKey::Address { port: 0, .. })
+}

@@ -1,0 +1,36 @@
+//! The settings for a director's own programs and for servers in a VRF.
+
+use super::{decide_with, with_state};
+use crate::{kernel::KernelState, reconcile::{ReconcileInputs, fixture::{director, host}}};
+use lvs_model::ForwardMethod;
+
+fn on_eth0() -> KernelState {
+    KernelState { networks: [((host(11), 24), "eth0".to_owned())].into(), ..KernelState::default() }
+}
+
+fn value(inputs: &ReconcileInputs, kernel: &KernelState, name: &str) -> Option<String> {
+    decide_with(inputs, kernel).settings.iter().find(|setting| setting.name == name).map(|setting| setting.value.to_string())
+}
+
+#[test]
+fn local_clients_need_a_table_for_direct_routing_only() {
+    let table = |inputs: &ReconcileInputs| value(inputs, &on_eth0(), "local-clients/192.0.2.11");
+    assert_eq!(table(&director()).unwrap(), "relay=192.0.2.21 services=192.0.2.100,tcp,80");
+    let translated = with_state(director(), |state| {
+        for service in state.rules.services.values_mut() {
+            service.servers.values_mut().for_each(|server| server.forward = ForwardMethod::Nat);
+        }
+    });
+    assert_eq!(table(&translated), None);
+}
+
+#[test]
+fn a_vrf_is_used_unless_the_main_table_has_the_network() {
+    let mut kernel = on_eth0();
+    let networks = |kernel: &KernelState| value(&director(), kernel, "vrf-networks/ipv4");
+    assert_eq!(networks(&kernel), None);
+    kernel.settings.insert("vrf-table/eth0".to_owned(), "10".to_owned());
+    assert_eq!(networks(&kernel).unwrap(), "192.0.2.0/24=10");
+    kernel.networks.insert((host(13), 24), "eth1".to_owned());
+    assert_eq!(networks(&kernel), None);
+}

@@ -1,0 +1,200 @@
+//! Describes how the IPVS tables differ from the last decisions. No I/O.
+
+use super::desired::{Decision, Decisions, OutReason, Presence, dest_key, options, service_keys, wanted_dest};
+use crate::kernel::{Dest, DestKey, Family, ServiceKey, ServiceOptions, listing::{ListedService, Listing}};
+use lvs_model::{Scheduler, Service, state::ClusterState};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::Ipv4Addr,
+};
+
+const MOST: usize = 1000;
+
+/// One short line per difference. Foreign services are ignored.
+pub fn differences(state: &ClusterState, decisions: &Decisions, table: &Listing) -> BTreeSet<String> {
+    let listed: BTreeMap<&ServiceKey, &ListedService> = table.services.iter().map(|service| (&service.key, service)).collect();
+    let mut found = BTreeSet::new();
+    for service in state.rules.services.values() {
+        let decisions = decisions.of(&service.name);
+        // A service without servers has no decisions. One that this node also serves is in IPVS
+        // only while it holds the VIP.
+        let is_elsewhere = |decision: &Decision| matches!(decision.presence, Presence::Out(OutReason::NotHolder));
+        if decisions.is_empty() || decisions.iter().any(is_elsewhere) {
+            continue;
+        }
+        for key in service_keys(state, service) {
+            if found.len() >= MOST {
+                return found;
+            }
+            match listed.get(&key) {
+                None => drop(found.insert(format!("{key} is missing"))),
+                Some(listed) => found.extend(of_service(service, decisions, &key, listed)),
+            }
+        }
+    }
+    found
+}
+
+fn of_service(service: &Service, decisions: &[Decision], key: &ServiceKey, listed: &ListedService) -> Vec<String> {
+    let (vip, family) = (key.address().unwrap_or(key.family().unspecified()), key.family());
+    let there: BTreeMap<DestKey, Dest> = listed.dests.iter().map(|dest| (dest.key, dest.dest)).collect();
+    let present = decisions.iter().filter_map(|decision| {
+        let server = service.servers.get(&decision.target.server).filter(|server| server.is_reached_for(&vip))?;
+        let (dest, to) = (dest_key(server, key), wanted_dest(service, server, decision)?);
+        // During slow start the weight is still growing.
+        let growing = there.get(&dest).filter(|_| decision.slow_start.is_some()).map(|is| is.weight);
+        Some((dest, Dest { weight: growing.unwrap_or(to.weight), ..to }))
+    });
+    // The sorry server is optional.
+    let sorry = service.when_down.sorry_server.iter().map(|server| (dest_key(server, key), server));
+    let sorry = sorry.filter(|(dest, _)| there.contains_key(dest));
+    let sorry = sorry.map(|(dest, server)| (dest, Dest::plain(server.weight, server.forward)));
+    let wanted: BTreeMap<DestKey, Dest> = sorry.chain(present).collect();
+    let mut found = Vec::new();
+    let to = options(service, family);
+    if listed.options != to {
+        let properties = |options| of_options(options, &service.scheduler, family);
+        found.extend(unlike(properties(&listed.options), properties(&to)).map(|unlike| format!("{key} {unlike}")));
+    }
+    for (dest, to) in &wanted {
+        match there.get(dest) {
+            None => found.push(format!("{dest} of {key} is missing")),
+            Some(is) if is == to => {}
+            Some(is) => found.extend(unlike(of_dest(is), of_dest(to)).map(|unlike| format!("{dest} of {key} {unlike}"))),
+        }
+    }
+    let surplus = there.keys().filter(|dest| !wanted.contains_key(*dest));
+    found.extend(surplus.map(|dest| format!("{dest} of {key} should not be there")));
+    found
+}
+
+/// A property's name and value.
+type Property = (&'static str, String);
+
+/// Describes each property that differs.
+fn unlike<const N: usize>(is: [Property; N], wanted: [Property; N]) -> impl Iterator<Item = String> {
+    let both = is.into_iter().zip(wanted).filter(|(is, wanted)| is != wanted);
+    both.map(|((name, is), (_, wanted))| format!("has {name} {is} instead of {wanted}"))
+}
+
+/// `scheduler` determines the names of the flags.
+fn of_options(options: &ServiceOptions, scheduler: &Scheduler, family: Family) -> [Property; 6] {
+    let none = || "none".to_owned();
+    let flags = Some(options.scheduler_flags().texts(scheduler).join(",")).filter(|flags| !flags.is_empty());
+    let persistence = options.persistence(family).map(|_| format!("{} s", options.timeout_s));
+    let netmask = match family {
+        Family::V4 => Ipv4Addr::from_bits(u32::from_be(options.netmask)).to_string(),
+        Family::V6 => format!("/{}", options.netmask),
+    };
+    [
+        ("scheduler", options.scheduler.clone()),
+        ("scheduler flags", flags.unwrap_or_else(none)),
+        ("one-packet scheduling", if options.is_one_packet() { "on" } else { "off" }.to_owned()),
+        ("persistence", persistence.unwrap_or_else(none)),
+        ("persistence netmask", netmask),
+        ("persistence engine", options.persistence_engine.clone().unwrap_or_else(none)),
+    ]
+}
+
+/// A tunnel's name includes its options.
+fn of_dest(dest: &Dest) -> [Property; 4] {
+    [
+        ("weight", dest.weight.to_string()),
+        ("forwarding method", dest.forward.to_string()),
+        ("upper threshold", dest.upper_threshold.to_string()),
+        ("lower threshold", dest.lower_threshold.to_string()),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{kernel::{Forward, listing::ListedDest}, reconcile::fixture::{cluster, dest, http, target}};
+    use lvs_model::{ForwardMethod, Tunnel, TunnelChecksum, Weight};
+
+    fn decided(server: &str, presence: Presence) -> Decision {
+        Decision { target: target(server), presence, reason: "".into(), remarks: "".into(), slow_start: None }
+    }
+
+    fn present(weight: u16) -> Presence {
+        Presence::In { weight: Weight(weight) }
+    }
+
+    /// The HTTP service with these servers, each with its weight.
+    fn table(dests: &[(u8, u16)]) -> Listing {
+        let listed = |(number, weight): &(u8, u16)| ListedDest {
+            key: dest(*number),
+            dest: Dest::plain(Weight(*weight), ForwardMethod::Dr),
+            active: 0,
+            inactive: 0,
+            persistent: 0,
+            counters: Default::default(),
+        };
+        let options = ServiceOptions::plain(&Scheduler::Wlc, http().family());
+        let dests = dests.iter().map(listed).collect();
+        let service = ListedService { key: http(), options, counters: Default::default(), dests };
+        Listing { services: vec![service], ..Listing::default() }
+    }
+
+    #[test]
+    fn reports_missing_extra_and_reweighted_servers() {
+        let decisions =
+            [decided("r1", present(21)), decided("r2", present(22)), decided("r3", Presence::Out(OutReason::Disabled))];
+        let decisions: Decisions = decisions.into_iter().collect();
+        let told = |table: &Listing| differences(&cluster(), &decisions, table).into_iter().collect::<Vec<_>>();
+        assert_eq!(told(&table(&[(21, 21), (22, 22)])).len(), 0);
+        let (first, second, third) = (dest(21), dest(22), dest(23));
+        let of = http();
+        assert_eq!(
+            told(&table(&[(21, 7), (23, 23)])),
+            [
+                format!("{first} of {of} has weight 7 instead of 21"),
+                format!("{second} of {of} is missing"),
+                format!("{third} of {of} should not be there")
+            ]
+        );
+        assert_eq!(told(&Listing::default()), [format!("{of} is missing")]);
+    }
+
+    #[test]
+    fn reports_every_differing_property() {
+        let decisions: Decisions = [decided("r1", present(21))].into_iter().collect();
+        let mut table = table(&[(21, 21)]);
+        let ListedService { options, dests, .. } = &mut table.services[0];
+        *options = ServiceOptions {
+            scheduler: "sh".to_owned(),
+            flags: 0x15,
+            timeout_s: 600,
+            netmask: u32::from_ne_bytes([255, 255, 0, 0]),
+            persistence_engine: Some("sip".to_owned()),
+        };
+        let forward = Forward::Tunnel(Tunnel::Gre(TunnelChecksum::Full));
+        dests[0].dest = Dest { weight: 21, forward, upper_threshold: 7, lower_threshold: 3, conntrack: false };
+        let of_service = [
+            "scheduler sh instead of wlc",
+            "scheduler flags flag-2 instead of none",
+            "one-packet scheduling on instead of off",
+            "persistence 600 s instead of none",
+            "persistence netmask 255.255.0.0 instead of 255.255.255.255",
+            "persistence engine sip instead of none",
+        ];
+        let of_dest = [
+            "forwarding method tun gre with checksums instead of dr",
+            "upper threshold 7 instead of 0",
+            "lower threshold 3 instead of 0",
+        ];
+        let of_service = of_service.iter().map(|unlike| format!("{} has {unlike}", http()));
+        let of_dest = of_dest.iter().map(|unlike| format!("{} of {} has {unlike}", dest(21), http()));
+        assert_eq!(differences(&cluster(), &decisions, &table), of_service.chain(of_dest).collect());
+    }
+
+    #[test]
+    fn inhibited_server_is_expected_with_weight_zero() {
+        let mut state = cluster();
+        state.rules.services.values_mut().for_each(|service| service.when_down.inhibit = true);
+        let down = Presence::Out(OutReason::Down("2 of 3 say down".to_owned()));
+        let decisions: Decisions = [decided("r1", present(21)), decided("r2", down)].into_iter().collect();
+        assert_eq!(differences(&state, &decisions, &table(&[(21, 21), (22, 0)])), BTreeSet::new());
+        assert_eq!(differences(&state, &decisions, &table(&[(21, 21)])).len(), 1);
+    }
+}

@@ -1,0 +1,34 @@
+//! The condition of a director whose kernel refuses the nftables table for local clients.
+
+use crate::kernel::{KernelState, settings::director::LOCAL_CLIENTS_REFUSED};
+use lvs_model::{Problem, Severity, Subject};
+
+/// The kernel's refusal of the table.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("programs on this director cannot use its VIPs while it is active: {0}")]
+pub struct LocalClientsRefused(String);
+
+impl LocalClientsRefused {
+    pub(super) fn of(kernel: &KernelState) -> Option<Self> {
+        kernel.settings.get(LOCAL_CLIENTS_REFUSED).cloned().map(Self)
+    }
+}
+
+impl Problem for LocalClientsRefused {
+    fn code(&self) -> &'static str {
+        "local_clients_unsupported"
+    }
+
+    /// Other clients are not affected.
+    fn severity(&self) -> Severity {
+        Severity::Info
+    }
+
+    fn subject(&self) -> Subject {
+        Subject::ThisNode
+    }
+
+    fn fix(&self) -> String {
+        "run `modprobe -a nf_tables nft_fib_ipv4 nft_fib_ipv6` and `lvs-agent restart` on this node".to_owned()
+    }
+}

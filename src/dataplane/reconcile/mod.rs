@@ -1,0 +1,168 @@
+//! The reconciler: keeps this node's kernel in line with the cluster configuration.
+//!
+//! [`ServiceCache`] computes the desired state, [`plan`] computes the steps to reach it, and
+//! [`run`] is the loop that executes them.
+
+mod claims;
+mod connections;
+mod desired;
+mod differences;
+mod director_link;
+#[cfg(test)]
+mod fixture;
+mod hashed;
+mod in_place;
+mod io;
+mod local_clients;
+mod news_task;
+mod own_decisions;
+mod pass_log;
+mod plan;
+mod reach;
+mod refused_steps;
+mod return_limit;
+mod short_pools;
+mod slow_start;
+mod task;
+mod unprogrammed;
+mod weight;
+mod withdraw_task;
+
+pub use connections::{ServerConnections, connections};
+pub use desired::{Decision, Decisions, Desired, DirectorsDecisions, KnownServices, OutReason, Presence, VipsReady};
+pub use differences::differences;
+pub use director_link::DirectorLink;
+pub use io::{Owned, PutBackError, put_back};
+pub use local_clients::LocalClientsRefused;
+pub use news_task::ReconcileNews;
+pub use own_decisions::OwnDecisions;
+pub use plan::{foreign, plan};
+pub use reach::{LostPool, ReachInput, lost_pools, path_graces, pools_found_down};
+pub use return_limit::ReturnLimit;
+pub use short_pools::short_pools;
+pub use slow_start::SlowStart;
+pub use task::{RESYNC, run};
+pub use unprogrammed::Unprogrammed;
+pub use weight::takes_new;
+pub use withdraw_task::{WithdrawError, withdraw};
+
+use lvs_base::clock::BootInstant;
+use crate::kernel::{IpvsUse, KernelState, ServiceKey};
+use lvs_model::{NodeName, Ownership, Role, Roles, ServiceName, VipName, state::{ClusterState, Target}, verdict::{HeardVerdicts, Observation, ToldWeights}};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    sync::Arc,
+};
+
+/// The reconciler's inputs, collected from other tasks.
+#[derive(Clone, PartialEq, Debug)]
+pub struct ReconcileInputs {
+    /// True once the replicated state is loaded up to the last known commit. Until then the kernel
+    /// is left alone.
+    pub loaded: bool,
+    pub roles: Roles,
+    /// This node's address. Real servers with this address are local.
+    pub address: IpAddr,
+    /// Configuration, committed verdicts and members.
+    pub state: Arc<ClusterState>,
+    /// VIP readiness by node and group, from gossip. Absent means unknown.
+    pub in_place: Arc<BTreeMap<NodeName, VipsReady>>,
+    /// Weights reported by checks and local overrides.
+    pub weights: Arc<ToldWeights>,
+    /// This node's own health check results.
+    pub own: Arc<BTreeMap<Target, Observation>>,
+    /// While there is no leader: the verdicts computed from reachable checkers that differ from the
+    /// committed ones.
+    pub heard_verdicts: Arc<HeardVerdicts>,
+    /// True while there is no leader and shortly afterwards, when entries from the log may be
+    /// stale.
+    pub is_leaderless: bool,
+    /// The VIP groups that this node holds, from the guard. Absent means unknown.
+    pub ownership: Ownership,
+    /// Groups being handed over. Their services stay in IPVS although this director is one of their
+    /// servers and may not hold the VIP: connections are being copied, and nftables keeps packets
+    /// away from IPVS.
+    pub in_transit: BTreeSet<VipName>,
+    /// Pools whose servers stay in despite local check failures, because only this director cannot
+    /// reach most of them and another one is to take the VIP.
+    pub kept_whole: BTreeSet<ServiceName>,
+    /// Servers that only this director cannot reach, and that stay in during `path_fault_grace`.
+    pub in_grace: BTreeSet<Target>,
+    /// The local name of the configured connection sync interface, if one is configured.
+    pub sync_interface: Option<String>,
+    /// On directors: the local names of existing interfaces whose VIPs use a virtual MAC address.
+    pub below_virtual_macs: BTreeSet<String>,
+    /// On real servers: the directors known from gossip, for the NAT return path.
+    pub directors: BTreeMap<NodeName, DirectorLink>,
+}
+
+impl ReconcileInputs {
+    /// Returns false until the replicated state is loaded. An empty configuration must come from
+    /// the cluster, not from missing data.
+    fn may_act(&self) -> bool {
+        self.loaded && !self.state.cluster_id.is_empty()
+    }
+
+    /// A cluster with VIPs but no services needs no IPVS, so its directors can run on any kernel.
+    fn ipvs_use(&self) -> IpvsUse {
+        let needed = self.roles.has(Role::Director) && !self.state.rules.services.is_empty();
+        if needed { IpvsUse::Required } else { IpvsUse::IfLoaded }
+    }
+}
+
+/// An external change that the reconciler reverted.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Drift {
+    /// The corrective step.
+    pub step: String,
+    /// The state that was found.
+    pub found: String,
+    /// Occurrences since it was first seen.
+    pub times: u64,
+    /// The time of the last occurrence.
+    pub last: BootInstant,
+}
+
+/// The result of the last pass.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct ReconcileReport {
+    /// On directors: whether this node forwards to each real server, and why.
+    pub decisions: Decisions,
+    /// The decisions that differ from the committed state.
+    pub own_decisions: OwnDecisions,
+    /// The configuration revision that the kernel has, or 0 before the first.
+    pub applied_revision: u64,
+    /// True if this node is a director whose kernel is fully programmed, so that it may take VIPs.
+    pub ready: bool,
+    /// Counts starts of the backup sync daemon. After each, existing connections need a resync.
+    pub hearings: usize,
+    /// The groups whose IPVS services the kernel keeps rejecting.
+    pub unprogrammed: BTreeMap<VipName, Unprogrammed>,
+    /// True if at least one server's state is known, or there are no servers. Otherwise this
+    /// director forwards nothing.
+    pub informed: bool,
+    /// On real servers: the readiness of each VIP group served, published by gossip.
+    pub in_place: VipsReady,
+    /// On NAT servers: the feature for the return path that the kernel lacks.
+    pub return_limit: Option<ReturnLimit>,
+    /// On directors: the kernel refuses the table for local clients.
+    pub local_clients: Option<LocalClientsRefused>,
+    /// IPVS services that are not on any VIP of the cluster.
+    pub foreign: Vec<ServiceKey>,
+    /// The number of steps in the last pass that had any.
+    pub steps_last: usize,
+    /// The number of times that drift was found.
+    pub drifts: u64,
+    /// The most recent drift.
+    pub drifted: Vec<Drift>,
+    /// The reason why the kernel differs from the desired state, in one line.
+    pub error: Option<String>,
+}
+
+impl ReconcileReport {
+    fn set_kernel_limits(&mut self, kernel: &KernelState) {
+        self.return_limit = in_place::return_limit(kernel);
+        self.local_clients = LocalClientsRefused::of(kernel);
+    }
+}

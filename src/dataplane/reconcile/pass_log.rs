@@ -1,0 +1,77 @@
+//! Logs and reports reconcile errors and drift.
+
+use super::{Drift, ReconcileReport, plan::found};
+use lvs_base::{clock::BootInstant, repeats::Repeats};
+use crate::kernel::{KernelState, OUTDATED, Step};
+use tracing::{info, trace, warn};
+
+/// Drift log lines per pass. A flush of a thousand services is summarised by a count.
+const DRIFT_LINES: usize = 20;
+
+/// Throttles repeated log lines.
+#[derive(Default)]
+pub(super) struct PassLog(Repeats<About>);
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum About {
+    Trouble,
+    Drift,
+}
+
+impl PassLog {
+    /// Logs an error when it appears, changes, persists or clears. A flapping error is logged once
+    /// a minute.
+    pub fn trouble(&mut self, report: &mut ReconcileReport, error: Option<String>, now: BootInstant) {
+        let line = error.as_deref().unwrap_or_default();
+        let news = error.is_some() || report.error.is_some();
+        let due = news.then(|| self.0.due(&About::Trouble, line, now)).flatten();
+        match (&error, due) {
+            (Some(error), Some(times)) => warn!(error, times, "kernel state differs from the cluster configuration, retrying"),
+            (None, Some(times)) => info!(times, "kernel state matches the cluster configuration again"),
+            (_, None) => {}
+        }
+        report.error = error;
+    }
+
+    /// Logs the steps about to run. `drifted` is true if they revert an external change.
+    pub fn steps(
+        &mut self,
+        report: &mut ReconcileReport,
+        steps: &[&Step],
+        observed: &KernelState,
+        drifted: bool,
+        now: BootInstant,
+    ) {
+        if steps.is_empty() {
+            return;
+        }
+        steps.iter().for_each(|step| trace!(%step, "next step"));
+        let mut said = 0;
+        // Restarting a sync daemon because its interface changed is not drift.
+        let is_restart = |step: &&Step| found(step, observed).ends_with(OUTDATED);
+        let drifted = drifted && !steps.iter().all(is_restart);
+        if drifted {
+            report.drifts += 1;
+            // A program that keeps making the same change causes one line a minute.
+            for step in steps.iter().take(DRIFT_LINES) {
+                let found = found(step, observed);
+                note(&mut report.drifted, step, &found, now);
+                if let Some(times) = self.0.due(&About::Drift, &format!("{step} {found}"), now) {
+                    said += 1;
+                    warn!(%step, found, times, "reverting an external change to kernel state");
+                }
+            }
+        }
+        if !drifted || said > 0 {
+            info!(steps = steps.len(), drifted, "updating the kernel");
+        }
+    }
+}
+
+/// Records the latest drift.
+fn note(drifted: &mut Vec<Drift>, step: &Step, found: &str, now: BootInstant) {
+    let step = step.to_string();
+    let before = drifted.iter().position(|drift| drift.step == step).map(|at| drifted.remove(at));
+    drifted.push(Drift { step, found: found.to_owned(), times: before.map_or(1, |drift| drift.times + 1), last: now });
+    drifted.drain(..drifted.len().saturating_sub(DRIFT_LINES));
+}

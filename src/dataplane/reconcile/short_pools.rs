@@ -1,0 +1,34 @@
+//! Finds the pools that need the healthy servers that flap damping is holding back. No I/O.
+
+use super::{DirectorsDecisions, Presence, VipsReady};
+use lvs_model::{NodeName, ServiceName, state::{ClusterState, Command, VerdictChange}, verdict::{Damping, ToldWeights}};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The services that would use a dead server or the sorry server, have no server, or be below their
+/// quorum if `due` were committed without the changes that `damping` delays.
+pub fn short_pools(
+    state: &ClusterState,
+    due: &[VerdictChange],
+    damping: &Damping,
+    in_place: BTreeMap<NodeName, VipsReady>,
+    weights: &ToldWeights,
+) -> BTreeSet<ServiceName> {
+    let (delayed, prompt): (Vec<_>, Vec<_>) = due.iter().cloned().partition(|change| damping.delays(change));
+    let services: BTreeSet<ServiceName> = delayed.into_iter().map(|change| change.target.service).collect();
+    if services.is_empty() {
+        return services;
+    }
+    let mut after = state.clone();
+    after.apply(&Command::Verdicts(prompt)).expect("verdicts are never refused");
+    let directors = DirectorsDecisions::new(&after, in_place, weights);
+    let is_short = |name: &ServiceName| {
+        let decisions = after.rules.services.get(name).map(|service| directors.of(service)).unwrap_or_default();
+        after.without_quorum.contains(name)
+            || decisions.iter().any(|decision| matches!(decision.presence, Presence::Spared { .. }))
+            || decisions.iter().all(|decision| decision.presence.weight().is_none_or(|weight| weight.0 == 0))
+    };
+    services.into_iter().filter(is_short).collect()
+}
+
+#[cfg(test)]
+mod tests;

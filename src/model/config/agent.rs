@@ -1,0 +1,318 @@
+//! Parses `agent.toml`, the node's local configuration.
+
+mod notify;
+mod track;
+
+use super::{
+    document::{At, Decoded, Parser, Part, Table, clip, integer, other_format, parsed, text},
+    problem::{ProblemCollector, Problems},
+    value,
+};
+use lvs_base::text::Format;
+use crate::{MoveTarget, NodeName, NotifyTarget, Roles, TimingProfile, Track, ZoneName};
+use std::{
+    collections::BTreeMap,
+    fmt,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+};
+use toml::de::DeValue;
+
+pub const DEFAULT_FILE: &str = "/etc/lvs-agent/agent.toml";
+pub const DEFAULT_DATA_DIR: &str = "/var/lib/lvs-agent";
+pub const DEFAULT_SOCKET: &str = "/run/lvs-agent/agent.sock";
+pub const DEFAULT_SCRIPTS: &str = "/etc/lvs-agent/checks";
+pub const DEFAULT_LOG: &str = "info";
+
+/// Longest Unix socket path (`sun_path` without the NUL; see unix(7)).
+const SOCKET_PATH_BYTES: usize = 107;
+/// One responding seed is enough, so more than a handful is pointless.
+const MAX_SEEDS: usize = 64;
+/// Longest user name (`LOGIN_NAME_MAX` without the NUL).
+const MAX_USER_BYTES: usize = 255;
+
+/// A validated `agent.toml`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct AgentConfig {
+    /// Defaults to the node's name in its cluster, then to the first label of the host name in
+    /// lower case.
+    pub node: NodeName,
+    pub roles: Roles,
+    /// The address for gossip (UDP) and Raft (TCP). The guard uses the next UDP port. The port
+    /// defaults to [`value::DEFAULT_PORT`].
+    pub address: SocketAddr,
+    /// The local VIP interface, if the cluster file names only one and it differs here.
+    pub interface: Option<String>,
+    /// Maps interface names in the cluster file to local names.
+    pub interfaces: BTreeMap<String, String>,
+    /// Members to contact when joining, in the same family as `address`. May include this node.
+    pub seeds: Vec<SocketAddr>,
+    /// Holds the Raft log, snapshots and the sysctl values to restore.
+    pub data_dir: PathBuf,
+    /// The admin API's Unix socket.
+    pub socket: PathBuf,
+    /// Used only by `init`. Joining nodes adopt the cluster's profile.
+    pub timing: TimingProfile,
+    /// The failure domain, such as a rack or power feed. Voters are spread across zones.
+    pub zone: Option<ZoneName>,
+    /// Certificates from an external CA, instead of the built-in one.
+    pub tls: Option<TlsConfig>,
+    /// If `None`, this node runs no scripts.
+    pub scripts: Option<ScriptsConfig>,
+    pub tracks: Vec<Track>,
+    /// The `[[notify]]` tables that receive cluster events.
+    pub notify: Vec<NotifyTarget>,
+    /// The `[[notify]]` tables that receive this node's VIP state changes.
+    pub moves: Vec<MoveTarget>,
+    /// The address of the remote API (TCP with mutual TLS). Disabled by default.
+    pub api_listen: Option<SocketAddr>,
+    /// A level, or an `EnvFilter` string such as `level,target=level`.
+    pub log: String,
+}
+
+/// `[tls]`: files from an external CA. They are reloaded every minute and on SIGHUP.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct TlsConfig {
+    /// This node's certificate followed by any intermediates, in PEM format.
+    pub certificate: PathBuf,
+    /// The private key, in PEM format.
+    pub key: PathBuf,
+    /// The trusted CAs, in PEM format.
+    pub ca: PathBuf,
+}
+
+/// `[scripts]`: the node's local policy on which scripts may run, and as which user.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ScriptsConfig {
+    /// Never root.
+    pub user: ScriptUser,
+    pub directory: PathBuf,
+}
+
+/// A local account that has not been looked up yet.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ScriptUser {
+    Name(String),
+    Id(u32),
+}
+
+impl fmt::Display for ScriptUser {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            ScriptUser::Name(name) => f.write_str(name),
+            ScriptUser::Id(id) => write!(f, "{id}"),
+        }
+    }
+}
+
+impl AgentConfig {
+    /// Parses `text`. `file` names it in messages, and `hostname` is the default node name.
+    ///
+    /// # Errors
+    /// All problems in the file.
+    pub fn parse(file: &str, text: &str, hostname: &str) -> Result<Self, Problems> {
+        Self::parse_on_node(file, text, hostname, &|_| None)
+    }
+
+    /// Like [`Self::parse`], for a node that may be in a cluster. Where the file sets no `node`,
+    /// the name that `member_name` finds in the data directory takes precedence over `hostname`.
+    pub(super) fn parse_on_node(file: &str, text: &str, hostname: &str, member_name: MemberName<'_>) -> Result<Self, Problems> {
+        let mut findings = ProblemCollector::new(file, text);
+        let Some(whole) = Part::whole(text, &mut findings) else { return findings.finish(None) };
+        let mut parser = Parser::new(text);
+        let config = parser
+            .parse(&whole, |document, _| read(Table::root(document, &whole, "agent.toml"), hostname, member_name, &mut findings))
+            .flatten();
+        parser.errors.check(file, Format::AgentFile)?;
+        if config.is_none()
+            && let Some((at, message)) = other_format(file, text, Format::AgentFile)
+        {
+            return Err(Problems::one(file, text, at, message));
+        }
+        findings.finish(config)
+    }
+}
+
+/// Looks up the node's name in its cluster, given its data directory.
+type MemberName<'a> = &'a dyn Fn(&Path) -> Option<NodeName>;
+
+fn read(
+    mut table: Table<'_>,
+    hostname: &str,
+    member_name: MemberName<'_>,
+    findings: &mut ProblemCollector<'_>,
+) -> Option<AgentConfig> {
+    let named = table.optional("node", text(value::node_name), findings);
+    let roles = roles(&mut table, findings);
+    let address = table.required("address", text(value::node_address), findings);
+    let interface = table.optional("interface", text(value::interface), findings);
+    let seeds = seeds(&mut table, address.as_ref().map(|address| address.value), findings);
+    let data_dir = table.optional("data_dir", text(absolute_path), findings).map_or_else(|| DEFAULT_DATA_DIR.into(), inner);
+    let node = if table.has("node") {
+        named.map(inner)
+    } else {
+        member_name(&data_dir).or_else(|| name_of_host(&table, hostname, findings))
+    };
+    let socket = table.optional("socket", text(socket_path), findings);
+    let timing = table.optional("timing", parsed::<TimingProfile>, findings);
+    let log = table.optional("log", text(log_filter), findings);
+    let zone = table.optional("zone", text(value::zone), findings);
+    let tls = tls(&mut table, findings);
+    let scripts = scripts(&mut table, findings);
+    let api_listen = api_listen(&mut table, findings);
+    let runs_scripts = table.has("scripts");
+    let tracks = track::read(&mut table, runs_scripts, findings);
+    let (notify, moves) = notify::read(&mut table, runs_scripts, findings);
+    let interfaces = interfaces(&mut table, findings);
+    table.finish(findings);
+    Some(AgentConfig {
+        node: node?,
+        roles: roles?,
+        address: address?.value,
+        interface: interface.map(inner),
+        interfaces,
+        seeds,
+        data_dir,
+        socket: socket.map_or_else(|| DEFAULT_SOCKET.into(), inner),
+        timing: timing.map_or_else(TimingProfile::default, inner),
+        zone: zone.map(inner),
+        tls,
+        scripts,
+        tracks,
+        notify,
+        moves,
+        api_listen,
+        log: log.map_or_else(|| DEFAULT_LOG.to_owned(), inner),
+    })
+}
+
+fn inner<T>(at: At<T>) -> T {
+    at.value
+}
+
+fn name_of_host(table: &Table<'_>, hostname: &str, findings: &mut ProblemCollector<'_>) -> Option<NodeName> {
+    let label = hostname.split('.').next().unwrap_or_default().to_ascii_lowercase();
+    match label.parse() {
+        Ok(name) => Some(name),
+        Err(why) => {
+            findings.add(table.at, format!("agent.toml needs `node`, because the host name is not a valid node name: {why}"));
+            None
+        }
+    }
+}
+
+fn roles(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<Roles> {
+    let listed = table.required_list("roles", text(value::role), findings)?;
+    let roles = Roles::new(listed.items.iter().map(|role| role.value));
+    if listed.is_empty {
+        findings.add(listed.at, "`roles`: at least one role is required: use director, real-server or witness");
+    }
+    roles
+}
+
+/// Gossip is sent from the address `own`, so it cannot reach seeds of the other family.
+fn seeds(table: &mut Table<'_>, own: Option<SocketAddr>, findings: &mut ProblemCollector<'_>) -> Vec<SocketAddr> {
+    let Some(seeds) = table.list("seeds", text(value::node_address), findings) else { return Vec::new() };
+    let is_of_other_family = |seed: &&At<SocketAddr>| own.is_some_and(|own| own.is_ipv4() != seed.value.is_ipv4());
+    for seed in seeds.items.iter().filter(is_of_other_family) {
+        findings.add(
+            seed.at,
+            format!(
+                "`seeds`: {} is not in the same address family as `address`: all nodes must use IPv4 or all IPv6",
+                seed.value.ip()
+            ),
+        );
+    }
+    if seeds.items.len() > MAX_SEEDS {
+        findings.add(seeds.at, format!("`seeds`: at most {MAX_SEEDS}; one reachable seed is enough"));
+    }
+    seeds.items.into_iter().map(inner).collect()
+}
+
+fn tls(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<TlsConfig> {
+    let mut table = table.table("tls", "[tls]", findings)?;
+    let certificate = table.required("certificate", text(absolute_path), findings);
+    let key = table.required("key", text(absolute_path), findings);
+    let ca = table.required("ca", text(absolute_path), findings);
+    table.finish(findings);
+    Some(TlsConfig { certificate: certificate?.value, key: key?.value, ca: ca?.value })
+}
+
+fn scripts(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<ScriptsConfig> {
+    let mut table = table.table("scripts", "[scripts]", findings)?;
+    let user = table.required("user", script_user, findings);
+    let directory = table.with_default("directory", text(absolute_path), DEFAULT_SCRIPTS.into(), findings);
+    table.finish(findings);
+    Some(ScriptsConfig { user: user?.value, directory: directory? })
+}
+
+/// A user name or ID. Its existence is checked when the agent starts.
+fn script_user(value: &DeValue<'_>) -> Decoded<ScriptUser> {
+    const ROOT: &str = "scripts cannot run as root: create a dedicated user (useradd --system lvs-check)";
+    if let DeValue::Integer(_) = value {
+        return match integer(0..=i64::from(u32::MAX - 1))(value)? {
+            0 => Err(ROOT.to_owned()),
+            id => Ok(ScriptUser::Id(id)),
+        };
+    }
+    text(|name| match name {
+        "root" | "0" => Err(ROOT.to_owned()),
+        name if name.is_empty()
+            || name.len() > MAX_USER_BYTES
+            || !name.chars().all(|c| c.is_ascii_graphic() && !matches!(c, ':' | '/')) =>
+        {
+            Err(format!("`{}` is not a valid user name", clip(name)))
+        }
+        name => Ok(ScriptUser::Name(name.to_owned())),
+    })(value)
+}
+
+fn api_listen(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<SocketAddr> {
+    let mut table = table.table("api", "[api]", findings)?;
+    let listen = table.required("listen", text(value::socket_address), findings);
+    table.finish(findings);
+    listen.map(inner)
+}
+
+fn interfaces(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> BTreeMap<String, String> {
+    let table = table.table("interfaces", "[interfaces]", findings);
+    table.map(|table| table.each(value::interface, text(value::interface), findings)).unwrap_or_default()
+}
+
+fn absolute_path(text: &str) -> Result<PathBuf, String> {
+    if Path::new(text).is_absolute() && !text.contains('\0') {
+        return Ok(text.into());
+    }
+    Err(format!("`{}` is not an absolute path: it must start with `/`", clip(text)))
+}
+
+fn socket_path(text: &str) -> Result<PathBuf, String> {
+    if text.len() > SOCKET_PATH_BYTES {
+        return Err(format!("a socket path has at most {SOCKET_PATH_BYTES} bytes, but this one has {}", text.len()));
+    }
+    absolute_path(text)
+}
+
+/// Validates a log filter more strictly than `EnvFilter`, which takes a misspelt level for a module
+/// name and then logs nothing.
+///
+/// # Errors
+/// A description of the invalid directive.
+pub fn log_filter(text: &str) -> Result<String, String> {
+    const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
+    let is_level = |word: &str| LEVELS.contains(&word.to_ascii_lowercase().as_str());
+    for directive in text.split(',').map(str::trim) {
+        let level = directive.rsplit('=').next().unwrap_or_default();
+        if !is_level(level) {
+            return Err(format!(
+                "`{}` is not a log filter: use a level ({}), or module=level, separated by commas",
+                clip(directive),
+                LEVELS.join(", ")
+            ));
+        }
+    }
+    tracing_subscriber::EnvFilter::try_new(text).map(|_| text.to_owned()).map_err(|why| why.to_string())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,139 @@
+//! Parses the `[[notify]]` tables: receivers of events and of VIP state changes.
+
+mod email;
+
+use super::{absolute_path, inner};
+use crate::{config::{document::{Table, boolean, parsed, text}, problem::ProblemCollector, value}, KindSelector, MoveReceiver, MoveTarget, ScriptName, VipName, notify::{AlertFormat, EventFormat, EventReceiver, NotifyTarget, Webhook, WebhookFormat, WebhookUrl}};
+use email::file;
+use std::{ops::RangeInclusive, time::Duration};
+
+/// Maximum receivers per node. Each has its own queue.
+const MAX_TARGETS: usize = 16;
+const TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(60);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Mail servers may delay their greeting by several seconds to deter spam.
+const DEFAULT_SMTP_TIMEOUT: Duration = Duration::from_secs(30);
+/// Debian's system CA bundle.
+const DEFAULT_CA: &str = "/etc/ssl/certs/ca-certificates.crt";
+
+enum Target {
+    Events(Box<NotifyTarget>),
+    Moves(MoveTarget),
+}
+
+/// `runs_scripts` is true if the file has a `[scripts]` table.
+pub(super) fn read(
+    table: &mut Table<'_>,
+    runs_scripts: bool,
+    findings: &mut ProblemCollector<'_>,
+) -> (Vec<NotifyTarget>, Vec<MoveTarget>) {
+    let (mut events, mut moves) = (Vec::<NotifyTarget>::new(), Vec::<MoveTarget>::new());
+    for (number, table) in table.tables("notify", "[[notify]]", findings).into_iter().enumerate() {
+        let at = table.at;
+        if number == MAX_TARGETS {
+            findings.add(at, format!("[[notify]]: at most {MAX_TARGETS}"));
+        }
+        match one(table, number + 1, runs_scripts, findings) {
+            None => {}
+            Some(Target::Events(target)) => {
+                let is_same = |other: &NotifyTarget| {
+                    (other.receiver.identity(), other.every_node) == (target.receiver.identity(), target.every_node)
+                };
+                if events.iter().any(is_same) {
+                    findings.add(at, format!("[[notify]] with {} appears twice: merge the `kinds` into one table", target.receiver));
+                }
+                events.push(*target);
+            }
+            Some(Target::Moves(target)) => {
+                if moves.iter().any(|other| other.receiver.to_string() == target.receiver.to_string()) {
+                    findings.add(at, format!("[[notify]] with {} appears twice: merge the `vips` into one table", target.receiver));
+                }
+                moves.push(target);
+            }
+        }
+    }
+    (events, moves)
+}
+
+fn one(table: Table<'_>, number: usize, runs_scripts: bool, findings: &mut ProblemCollector<'_>) -> Option<Target> {
+    let destinations = ["script", "url", "smtp", "move_script", "fifo"];
+    if destinations.iter().filter(|key| table.has(key)).count() != 1 {
+        findings.add(table.at, "[[notify]] needs `script`, `url`, `smtp`, `move_script` or `fifo`, and only one of them");
+        return None;
+    }
+    if !runs_scripts && (table.has("script") || table.has("move_script")) {
+        findings.add(table.at, "[[notify]] with a script needs [scripts], which sets the user that runs it");
+    }
+    if table.has("fifo") || table.has("move_script") {
+        moves(table, findings).map(Target::Moves)
+    } else {
+        events(table, number, findings).map(Box::new).map(Target::Events)
+    }
+}
+
+fn moves(mut table: Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<MoveTarget> {
+    let receiver = if table.has("fifo") {
+        table.optional("fifo", text(absolute_path), findings).map(|path| MoveReceiver::Fifo(path.value))
+    } else {
+        let script = table.optional("move_script", parsed::<ScriptName>, findings);
+        let timeout = table.with_default("timeout", text(value::duration(TIMEOUTS)), DEFAULT_TIMEOUT, findings);
+        script.zip(timeout).map(|(script, timeout)| MoveReceiver::Script(script.value, timeout))
+    };
+    let vips = table.list("vips", parsed::<VipName>, findings);
+    table.finish(findings);
+    let vips = vips.map(|vips| vips.items.into_iter().map(inner).collect()).unwrap_or_default();
+    Some(MoveTarget { receiver: receiver?, vips })
+}
+
+fn events(mut table: Table<'_>, number: usize, findings: &mut ProblemCollector<'_>) -> Option<NotifyTarget> {
+    let default_timeout = if table.has("smtp") { DEFAULT_SMTP_TIMEOUT } else { DEFAULT_TIMEOUT };
+    let receiver = if table.has("url") {
+        webhook(&mut table, findings).map(EventReceiver::Webhook)
+    } else if table.has("smtp") {
+        let ca = ca(&mut table, findings);
+        email::read(&mut table, ca, findings).map(EventReceiver::Email)
+    } else {
+        table.optional("script", parsed::<ScriptName>, findings).map(|script| EventReceiver::Script(script.value))
+    };
+    let kinds = table.list("kinds", parsed::<KindSelector>, findings);
+    let timeout = table.with_default("timeout", text(value::duration(TIMEOUTS)), default_timeout, findings);
+    let every_node = table.with_default("every_node", boolean, false, findings);
+    table.finish(findings);
+    let kinds = kinds.map(|kinds| kinds.items.into_iter().map(inner).collect()).unwrap_or_default();
+    Some(NotifyTarget { number, receiver: receiver?, kinds, timeout: timeout?, every_node: every_node? })
+}
+
+fn webhook(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<Webhook> {
+    let url = table.optional("url", parsed::<WebhookUrl>, findings);
+    let format = table.with_default("format", parsed::<WebhookFormat>, WebhookFormat::Events(EventFormat::Json), findings);
+    let ca = ca(table, findings);
+    let headers_file = table.optional("headers_file", text(file), findings).map(inner);
+    let secret = table.optional("secret_file", text(file), findings);
+    let routing_key = table.optional("routing_key_file", text(file), findings);
+    let format = format?;
+    let is_pagerduty = format == WebhookFormat::Alerts(AlertFormat::PagerDuty);
+    let signs = matches!(format, WebhookFormat::Events(EventFormat::DingTalk | EventFormat::Feishu));
+    if let Some(secret) = secret.as_ref().filter(|_| !signs) {
+        findings.add(secret.at, "`secret_file` is for the formats dingtalk and feishu");
+    }
+    if let Some(key) = routing_key.as_ref().filter(|_| !is_pagerduty) {
+        findings.add(key.at, "`routing_key_file` is for the format pagerduty");
+    }
+    if is_pagerduty && !table.has("routing_key_file") {
+        findings.add(table.at, "the format pagerduty needs `routing_key_file`: a file with the service's integration key");
+    }
+    let mut url = url?.value;
+    match format {
+        WebhookFormat::Alerts(AlertFormat::Alertmanager) if url.path == "/" => url.path += "api/v2/alerts",
+        WebhookFormat::Alerts(AlertFormat::PagerDuty) if url.path == "/" => url.path += "v2/enqueue",
+        WebhookFormat::Alerts(_) | WebhookFormat::Events(_) => {}
+    }
+    Some(Webhook { url, format, ca, headers_file, secret_file: secret.or(routing_key).map(inner) })
+}
+
+fn ca(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> String {
+    table.optional("ca", text(file), findings).map_or_else(|| DEFAULT_CA.to_owned(), inner)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,314 @@
+//! Parses the `[[track]]` tables.
+
+use super::{absolute_path, inner};
+use crate::{config::{document::{At, Decoded, Table, boolean, clip, integer, parsed, text}, problem::ProblemCollector, value}, DurationText, FileExpectation, ScriptName, Track, TrackKind, TrackName, VipName, check::{MAX_ARG_BYTES, MAX_ARGS, is_script_arg, process::ProcessCheck}};
+use std::{collections::BTreeSet, ops::RangeInclusive, path::PathBuf, time::Duration};
+
+/// Maximum tracks per node. Each may occupy a script process or a thread.
+const MAX_TRACKS: usize = 32;
+const INTERVALS: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(3600);
+const TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_secs(3600);
+const COUNTS: RangeInclusive<i64> = 1..=10;
+const WEIGHTS: RangeInclusive<i64> = -999..=999;
+const DEFAULT_INTERVAL: Duration = Duration::from_secs(1);
+const DEFAULT_TIMEOUT: Duration = Duration::from_millis(500);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum TrackType {
+    Script,
+    File,
+    Interface,
+    Process,
+}
+
+/// The keys that are specific to one track type.
+struct KindKeys {
+    script: Option<At<ScriptName>>,
+    args: Vec<String>,
+    path: Option<At<PathBuf>>,
+    expects: Option<At<FileExpectation>>,
+    interface: Option<At<String>>,
+    process: Option<At<String>>,
+    pidfile: Option<At<String>>,
+    /// The keys that are present, valid or not.
+    given: Vec<(&'static str, TrackType)>,
+}
+
+/// `runs_scripts` is true if the file has a `[scripts]` table.
+pub(super) fn read(table: &mut Table<'_>, runs_scripts: bool, findings: &mut ProblemCollector<'_>) -> Vec<Track> {
+    let (mut tracks, mut names) = (Vec::new(), BTreeSet::new());
+    for (number, table) in table.tables("track", "[[track]]", findings).into_iter().enumerate() {
+        let at = table.at;
+        if number == MAX_TRACKS {
+            findings.add(at, format!("[[track]]: at most {MAX_TRACKS}"));
+        }
+        let Some(track) = one(table, runs_scripts, findings) else { continue };
+        if !names.insert(track.name.clone()) {
+            findings.add(at, format!("[[track]] `{}` appears twice: names must be unique", track.name));
+        }
+        tracks.push(track);
+    }
+    tracks
+}
+
+fn one(mut table: Table<'_>, runs_scripts: bool, findings: &mut ProblemCollector<'_>) -> Option<Track> {
+    let at = table.at;
+    let name = table.required("name", parsed::<TrackName>, findings);
+    let kind = table.required("type", text(kind), findings);
+    let keys = KindKeys::read(&mut table, findings);
+    let interval = table.with_default("interval", text(value::duration(INTERVALS)), DEFAULT_INTERVAL, findings);
+    let timeout = table.optional("timeout", text(value::duration(TIMEOUTS)), findings);
+    let fall = table.with_default("fall", integer(COUNTS), 2, findings);
+    let rise = table.with_default("rise", integer(COUNTS), 2, findings);
+    let reverse = table.with_default("reverse", boolean, false, findings);
+    let weight = weight(&mut table, findings)?;
+    let vips = table.list("vips", parsed::<VipName>, findings);
+    table.finish(findings);
+    let (interval, kind) = (interval?, keys.kind(kind?.value, at, runs_scripts, findings));
+    if let Some(timeout) = timeout.filter(|timeout| timeout.value > interval) {
+        let (long, interval) = (DurationText(timeout.value), DurationText(interval));
+        findings.add(timeout.at, format!("`timeout`: {long} is longer than the interval of {interval}"));
+    }
+    Some(Track {
+        name: name?.value,
+        kind: kind?,
+        interval,
+        timeout: timeout.map_or(DEFAULT_TIMEOUT.min(interval), inner),
+        fall: fall?,
+        rise: rise?,
+        weight,
+        reverse: reverse?,
+        vips: vips.map(|vips| vips.items.into_iter().map(inner).collect()).unwrap_or_default(),
+    })
+}
+
+/// Returns `None` if the weight is invalid.
+fn weight(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<Option<i16>> {
+    let given = table.has("weight");
+    let weight = table.optional("weight", integer::<i16>(WEIGHTS), findings);
+    match &weight {
+        Some(At { value: 0, at }) => {
+            findings.add(*at, "`weight`: 0 has no effect: omit it to make the director a last resort when the track fails");
+            None
+        }
+        None if given => None,
+        Some(_) | None => Some(weight.map(inner)),
+    }
+}
+
+impl KindKeys {
+    fn read(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Self {
+        const OF: [(&str, TrackType); 7] = [
+            ("script", TrackType::Script),
+            ("args", TrackType::Script),
+            ("path", TrackType::File),
+            ("expects", TrackType::File),
+            ("interface", TrackType::Interface),
+            ("process", TrackType::Process),
+            ("pidfile", TrackType::Process),
+        ];
+        let given = OF.into_iter().filter(|(key, _)| table.has(key)).collect();
+        let args = table.list("args", text(arg), findings);
+        if let Some(args) = args.as_ref().filter(|args| args.items.len() > MAX_ARGS) {
+            findings.add(args.at, format!("`args`: at most {MAX_ARGS}"));
+        }
+        Self {
+            script: table.optional("script", parsed::<ScriptName>, findings),
+            args: args.map(|args| args.items.into_iter().map(inner).collect()).unwrap_or_default(),
+            path: table.optional("path", text(absolute_path), findings),
+            expects: table.optional("expects", text(expectation), findings),
+            interface: table.optional("interface", text(value::interface), findings),
+            process: table.optional("process", text(value::process_name), findings),
+            pidfile: table.optional("pidfile", text(pidfile), findings),
+            given,
+        }
+    }
+
+    /// `at` is the table's position.
+    fn kind(self, of: TrackType, at: usize, runs_scripts: bool, findings: &mut ProblemCollector<'_>) -> Option<TrackKind> {
+        for (key, other) in self.given.iter().filter(|(_, other)| *other != of) {
+            findings.add(at, format!("`{key}` is for tracks of type \"{}\"; this one is \"{}\"", other.word(), of.word()));
+        }
+        let needs = of.needs();
+        let found = self.given.iter().filter(|(key, _)| needs.contains(key)).count();
+        if found != 1 {
+            let one = if found == 0 { "" } else { ", and only one of them" };
+            findings.add(at, format!("[[track]] of type \"{}\" needs `{}`{one}", of.word(), needs.join("` or `")));
+        }
+        match of {
+            TrackType::Script => {
+                if !runs_scripts {
+                    findings.add(at, "[[track]] of type \"script\" needs [scripts], which sets the user that runs it");
+                }
+                Some(TrackKind::Script { script: self.script?.value, args: self.args })
+            }
+            TrackType::File => {
+                let expects = self.expects.map_or(FileExpectation::Number, inner);
+                Some(TrackKind::File { path: self.path?.value, expects })
+            }
+            TrackType::Interface => Some(TrackKind::Interface(self.interface?.value)),
+            TrackType::Process => {
+                let by_name = self.process.map(|name| ProcessCheck::Name(name.value));
+                by_name.or(self.pidfile.map(|path| ProcessCheck::Pidfile(path.value))).map(TrackKind::Process)
+            }
+        }
+    }
+}
+
+impl TrackType {
+    fn word(self) -> &'static str {
+        match self {
+            TrackType::Script => "script",
+            TrackType::File => "file",
+            TrackType::Interface => "interface",
+            TrackType::Process => "process",
+        }
+    }
+
+    /// Exactly one of these keys is required.
+    fn needs(self) -> &'static [&'static str] {
+        match self {
+            TrackType::Script => &["script"],
+            TrackType::File => &["path"],
+            TrackType::Interface => &["interface"],
+            TrackType::Process => &["process", "pidfile"],
+        }
+    }
+}
+
+fn kind(text: &str) -> Decoded<TrackType> {
+    [TrackType::Script, TrackType::File, TrackType::Interface, TrackType::Process]
+        .into_iter()
+        .find(|of| of.word() == text)
+        .ok_or_else(|| format!("`{}` is not a track type: use script, file, interface or process", clip(text)))
+}
+
+fn pidfile(text: &str) -> Decoded<String> {
+    absolute_path(text).map(|path| path.display().to_string())
+}
+
+fn expectation(text: &str) -> Decoded<FileExpectation> {
+    match text {
+        "number" => Ok(FileExpectation::Number),
+        "present" => Ok(FileExpectation::Present),
+        "absent" => Ok(FileExpectation::Absent),
+        other => Err(format!("`{}` is not a valid expectation: use number, present or absent", clip(other))),
+    }
+}
+
+fn arg(text: &str) -> Decoded<String> {
+    if is_script_arg(text) {
+        return Ok(text.to_owned());
+    }
+    let shown = text.escape_debug().to_string();
+    Err(format!("`{}` is not an argument: at most {MAX_ARG_BYTES} bytes, no control characters", clip(&shown)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::AgentConfig;
+
+    fn read(tracks: &str) -> Result<Vec<Track>, Vec<String>> {
+        let text = format!("roles = [\"director\"]\naddress = \"10.0.0.11\"\nscripts.user = 997\n{tracks}");
+        AgentConfig::parse("a", &text, "d1").map(|config| config.tracks).map_err(|problems| problems.lines())
+    }
+
+    #[test]
+    fn tracks_parse_with_defaults_and_overrides() {
+        let tracks = read(
+            r#"
+            [[track]]
+            name = "disk-ok"
+            type = "script"
+            script = "check-disk"
+            args = ["/srv"]
+            interval = "5s"
+            timeout = "2s"
+            fall = 3
+            rise = 1
+            weight = -200
+            vips = ["web"]
+            [[track]]
+            name = "drain"
+            type = "file"
+            path = "/run/drain"
+            expects = "absent"
+            [[track]]
+            name = "uplink"
+            type = "interface"
+            interface = "eth1"
+            interval = "200ms"
+            [[track]]
+            name = "proxy"
+            type = "process"
+            process = "haproxy"
+            reverse = true
+            "#,
+        )
+        .unwrap();
+        let [disk, drain, uplink, proxy] = &tracks[..] else { panic!("{tracks:?}") };
+        let script = TrackKind::Script { script: "check-disk".parse().unwrap(), args: vec!["/srv".to_owned()] };
+        assert_eq!((&disk.kind, disk.weight, disk.fall, disk.rise), (&script, Some(-200), 3, 1));
+        assert_eq!((disk.interval, disk.timeout), (Duration::from_secs(5), Duration::from_secs(2)));
+        assert_eq!(disk.vips, ["web".parse().unwrap()].into());
+        assert_eq!(drain.kind, TrackKind::File { path: "/run/drain".into(), expects: FileExpectation::Absent });
+        assert_eq!((drain.weight, drain.fall, drain.rise, drain.vips.len()), (None, 2, 2, 0));
+        assert_eq!((drain.interval, drain.timeout), (DEFAULT_INTERVAL, DEFAULT_TIMEOUT));
+        assert_eq!((&uplink.kind, uplink.timeout), (&TrackKind::Interface("eth1".to_owned()), Duration::from_millis(200)));
+        let haproxy = TrackKind::Process(ProcessCheck::Name("haproxy".to_owned()));
+        assert_eq!((&proxy.kind, proxy.reverse, uplink.reverse), (&haproxy, true, false));
+        assert_eq!(read(""), Ok(Vec::new()));
+    }
+
+    #[test]
+    fn track_errors_have_positions() {
+        for (lines, said) in [
+            ("type = \"file\"\npath = \"/x\"", "a:4:1: [[track]] needs `name`"),
+            ("name = \"a\"", "a:4:1: [[track]] needs `type`"),
+            (
+                "name = \"a\"\ntype = \"proc\"",
+                "a:6:8: `type`: `proc` is not a track type: use script, file, interface or process",
+            ),
+            ("name = \"a\"\ntype = \"file\"", "a:4:1: [[track]] of type \"file\" needs `path`"),
+            ("name = \"a\"\ntype = \"process\"", "a:4:1: [[track]] of type \"process\" needs `process` or `pidfile`"),
+            (
+                "name = \"a\"\ntype = \"process\"\nprocess = \"b\"\npidfile = \"/b\"",
+                "a:4:1: [[track]] of type \"process\" needs `process` or `pidfile`, and only one of them",
+            ),
+            ("name = \"a\"\ntype = \"file\"\npath = \"x\"", "a:7:8: `path`: `x` is not an absolute path: it must start with `/`"),
+            (
+                "name = \"a\"\ntype = \"file\"\npath = \"/x\"\nscript = \"b\"",
+                "a:4:1: `script` is for tracks of type \"script\"; this one is \"file\"",
+            ),
+            (
+                "name = \"a\"\ntype = \"file\"\npath = \"/x\"\nweight = 0",
+                "a:8:10: `weight`: 0 has no effect: omit it to make the director a last resort when the track fails",
+            ),
+            (
+                "name = \"a\"\ntype = \"file\"\npath = \"/x\"\nweight = -1000",
+                "a:8:10: `weight`: -1000 is out of range: use -999 to 999",
+            ),
+            (
+                "name = \"a\"\ntype = \"file\"\npath = \"/x\"\ntimeout = \"2s\"",
+                "a:8:11: `timeout`: 2s is longer than the interval of 1s",
+            ),
+            (
+                "name = \"a\"\ntype = \"interface\"\ninterface = \"eth0\"\nfal = 1",
+                "a:8:1: [[track]] has no key `fal`: did you mean `fall`?",
+            ),
+        ] {
+            assert_eq!(read(&format!("[[track]]\n{lines}\n")), Err(vec![said.to_owned()]), "{lines}");
+        }
+        let twice = "[[track]]\nname = \"a\"\ntype = \"interface\"\ninterface = \"eth1\"\n".repeat(2);
+        assert_eq!(read(&twice), Err(vec!["a:8:1: [[track]] `a` appears twice: names must be unique".to_owned()]));
+        let many =
+            |count| (0..count).map(|n| format!("[[track]]\nname = \"t{n}\"\ntype = \"interface\"\ninterface = \"eth1\"\n"));
+        assert_eq!(read(&many(32).collect::<String>()).unwrap().len(), 32);
+        assert_eq!(read(&many(33).collect::<String>()).unwrap_err(), ["a:132:1: [[track]]: at most 32"]);
+        let text =
+            "roles = [\"director\"]\naddress = \"10.0.0.11\"\n[[track]]\nname = \"a\"\ntype = \"script\"\nscript = \"b\"\n";
+        let problems = AgentConfig::parse("a", text, "d1").unwrap_err().lines();
+        assert_eq!(problems, ["a:3:1: [[track]] of type \"script\" needs [scripts], which sets the user that runs it"]);
+    }
+}

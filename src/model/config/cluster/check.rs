@@ -1,0 +1,213 @@
+//! Parses and writes `[service.check]` and `[service.server.check]`.
+
+mod dns;
+mod file;
+mod http;
+mod process;
+mod protocol;
+mod script;
+mod secret;
+mod steps;
+mod texts;
+mod tls;
+mod way;
+
+use super::places::HOMES;
+use crate::{config::{document::{At, Decoded, Table, clip, closest, integer, text}, problem::ProblemCollector, value::{self, quoted}}, Check, CheckKind, DurationText, check::{protocol::AppProtocol, steps::Transport}};
+use std::{
+    fmt::{self, Write},
+    ops::RangeInclusive,
+    time::Duration,
+};
+pub(super) use way::Asked;
+
+const DEFAULT_INTERVAL: Duration = Duration::from_secs(1);
+/// Default `fall` and `rise`.
+const DEFAULT_COUNT: u8 = 2;
+
+const INTERVALS: RangeInclusive<Duration> = Duration::from_millis(100)..=Duration::from_secs(3600);
+const TIMEOUTS: RangeInclusive<Duration> = Duration::from_millis(10)..=Duration::from_secs(3600);
+const COUNTS: RangeInclusive<i64> = 1..=10;
+/// Each observer probes less often as their number grows.
+const WITNESSES: RangeInclusive<i64> = 0..=20;
+
+/// Maximum checks per server.
+const MAX_CHECKS: usize = 16;
+
+fn default_timeout(interval: Duration) -> Duration {
+    interval.min(Duration::from_millis(500))
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum CheckType {
+    Ping,
+    Steps(Transport),
+    Http,
+    Dns,
+    Script,
+    File,
+    Process,
+    Protocol(AppProtocol),
+}
+
+impl CheckType {
+    /// All types, in the order that error messages list them.
+    fn all() -> impl Iterator<Item = Self> {
+        let first = [Self::Steps(Transport::Tcp), Self::Http, Self::Script, Self::File, Self::Process, Self::Ping];
+        let first = first.into_iter().chain([Self::Steps(Transport::Udp), Self::Dns]);
+        first.chain(AppProtocol::ALL.map(Self::Protocol))
+    }
+
+    const fn name(self) -> &'static str {
+        match self {
+            CheckType::Ping => "ping",
+            CheckType::Steps(transport) => transport.name(),
+            CheckType::Http => "http",
+            CheckType::Dns => "dns",
+            CheckType::Script => "script",
+            CheckType::File => "file",
+            CheckType::Process => "process",
+            CheckType::Protocol(protocol) => protocol.name(),
+        }
+    }
+}
+
+/// Type-specific keys, with a description of the types that accept them.
+pub(super) const KEYS_OF_TYPES: [(&str, &str); 35] = [
+    ("path", "\"http\" and \"file\""),
+    ("host", "\"http\""),
+    ("status", "\"http\""),
+    ("method", "\"http\""),
+    ("headers", "\"http\""),
+    ("send", "\"http\""),
+    ("follow_redirects", "\"http\""),
+    ("body", "\"http\""),
+    ("body_not", "\"http\""),
+    ("md5", "\"http\""),
+    ("sha256", "\"http\""),
+    ("version", "\"http\""),
+    ("url", "\"http\""),
+    ("script", "\"script\""),
+    ("args", "\"script\""),
+    ("dynamic_weight", "\"script\""),
+    ("steps", "\"tcp\" and \"udp\""),
+    ("record", "\"dns\""),
+    ("answer", "\"dns\""),
+    ("name", "\"process\", \"dns\", \"smtp\" and \"grpc\""),
+    ("pidfile", "\"process\""),
+    ("transport", "\"dns\" and \"sip\""),
+    ("user", "protocols that log in"),
+    ("password_file", "protocols that log in"),
+    ("secret_file", "\"radius\""),
+    ("database", "\"mysql\" and \"postgresql\""),
+    ("query", "\"mysql\" and \"postgresql\""),
+    ("starttls", "\"smtp\", \"pop3\", \"imap\", \"nntp\", \"ftp\", \"ldap\", \"mysql\" and \"postgresql\""),
+    ("tls", "protocols that have TLS"),
+    ("server_name", "protocols that have TLS"),
+    ("ca", "protocols that have TLS"),
+    ("verify_name", "protocols that have TLS"),
+    ("certificate", "protocols that have TLS"),
+    ("key", "protocols that have TLS"),
+    ("expiry", "protocols that have TLS"),
+];
+
+/// Parses a list of checks. An invalid check yields `None`.
+pub(super) fn read(tables: Vec<Table<'_>>, who: Asked<'_>, findings: &mut ProblemCollector<'_>) -> Vec<At<Option<Check>>> {
+    if let Some(beyond) = tables.get(MAX_CHECKS) {
+        findings.add(beyond.at, format!("too many checks ({}): at most {MAX_CHECKS} per server", tables.len()));
+    }
+    tables.into_iter().map(|table| At { at: table.at, value: read_one(table, who, findings) }).collect()
+}
+
+fn read_one(mut table: Table<'_>, who: Asked<'_>, findings: &mut ProblemCollector<'_>) -> Option<Check> {
+    let asked = table.required("type", text(check_type), findings).map(|asked| asked.value);
+    let kind = match asked {
+        Some(CheckType::Ping) => Some(CheckKind::Ping),
+        Some(CheckType::Steps(transport)) => steps::read(&mut table, transport, findings),
+        Some(CheckType::Http) => http::read(&mut table, findings),
+        Some(CheckType::Dns) => dns::read(&mut table, findings),
+        Some(CheckType::Script) => script::read(&mut table, findings),
+        Some(CheckType::File) => file::read(&mut table, findings),
+        Some(CheckType::Process) => process::read(&mut table, findings),
+        Some(CheckType::Protocol(protocol)) => protocol::read(&mut table, protocol, findings),
+        None => None,
+    };
+    for (key, types) in KEYS_OF_TYPES {
+        // Without a valid type, the allowed keys are unknown.
+        if let (Some(at), Some(asked)) = (table.unread(key), asked) {
+            findings.add(at, format!("`{key}` is for checks of type {types}; this one is \"{}\"", asked.name()));
+        }
+    }
+    let (port, connect, source) = way::read(&mut table, who, kind.as_ref(), findings);
+    let interval = table.with_default("interval", text(value::duration(INTERVALS)), DEFAULT_INTERVAL, findings);
+    let timeout = table.optional("timeout", text(value::duration(TIMEOUTS)), findings);
+    let retry = table.optional("retry", text(value::duration(TIMEOUTS)), findings);
+    let fall = table.with_default("fall", integer(COUNTS), DEFAULT_COUNT, findings);
+    let rise = table.with_default("rise", integer(COUNTS), DEFAULT_COUNT, findings);
+    let witnesses = table.with_default("witnesses", integer(WITNESSES), 0, findings);
+    table.finish_knowing(&HOMES, findings);
+
+    let interval = interval?;
+    let timeout = timeout.map_or_else(|| default_timeout(interval), |timeout| timeout.value);
+    let retry = retry.map(|retry| retry.value);
+    let outlasts_interval = timeout.max(retry.unwrap_or_default()) > interval;
+    let (fall, rise, witnesses) = (fall?, rise?, witnesses?);
+    Some(Check { kind: kind?, port, connect, source, interval, timeout, retry, fall, rise, witnesses, outlasts_interval })
+}
+
+fn check_type(text: &str) -> Decoded<CheckType> {
+    if let Some(known) = CheckType::all().find(|known| known.name() == text) {
+        return Ok(known);
+    }
+    let hint = match text {
+        "https" => "use http with `tls = true`".to_owned(),
+        "icmp" => "use ping".to_owned(),
+        _ => match closest(text, CheckType::all().map(CheckType::name)) {
+            Some(near) => format!("did you mean {near}?"),
+            None => format!("use one of {}", CheckType::all().map(CheckType::name).collect::<Vec<_>>().join(", ")),
+        },
+    };
+    Err(format!("`{}` is not a check type: {hint}", clip(text)))
+}
+
+pub(super) fn write<'c>(out: &mut String, who: Asked<'_>, checks: impl IntoIterator<Item = &'c Check>) -> fmt::Result {
+    let checks: Vec<&Check> = checks.into_iter().collect();
+    let (open, close) = if checks.len() == 1 { ("[", "]") } else { ("[[", "]]") };
+    for check in checks {
+        let path = match who {
+            Asked::All => "service.check",
+            Asked::One(_) => "service.server.check",
+        };
+        writeln!(out, "\n  {open}{path}{close}")?;
+        write_keys(out, who, check)?;
+    }
+    Ok(())
+}
+
+fn write_keys(out: &mut String, who: Asked<'_>, check: &Check) -> fmt::Result {
+    let (kind, keys) = check.kind.keys();
+    writeln!(out, "  type = \"{kind}\"")?;
+    for (key, value) in keys.iter().chain(check.way().iter()) {
+        match (key, who, check.connect.values().next()) {
+            ("connect_address", Asked::One(_), Some(address)) => writeln!(out, "  {key} = \"{address}\"")?,
+            _ => writeln!(out, "  {key} = {value}")?,
+        }
+    }
+    writeln!(out, "  interval = {}", quoted(&DurationText(check.interval).to_string()))?;
+    if check.timeout != default_timeout(check.interval) {
+        writeln!(out, "  timeout = {}", quoted(&DurationText(check.timeout).to_string()))?;
+    }
+    if let Some(retry) = check.retry {
+        writeln!(out, "  retry = {}", quoted(&DurationText(retry).to_string()))?;
+    }
+    if check.fall != DEFAULT_COUNT {
+        writeln!(out, "  fall = {}", check.fall)?;
+    }
+    if check.rise != DEFAULT_COUNT {
+        writeln!(out, "  rise = {}", check.rise)?;
+    }
+    if check.witnesses != 0 {
+        writeln!(out, "  witnesses = {}", check.witnesses)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,42 @@
+//! Keys of `dns` checks.
+
+use super::{protocol::transport, texts};
+use crate::{config::{document::{Decoded, Table, clip, text}, problem::ProblemCollector}, CheckKind, check::{dns::{DEFAULT_RECORD, DnsCheck}, steps::Transport}};
+
+const RECORDS: [&str; 11] = ["A", "AAAA", "CAA", "CNAME", "MX", "NAPTR", "NS", "PTR", "SOA", "SRV", "TXT"];
+
+pub(super) fn read(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<CheckKind> {
+    if !table.has("name") {
+        findings.add(table.at, format!("{} of type \"dns\" needs `name`: the name to query", table.title));
+    }
+    let transport = table.with_default("transport", text(transport), Transport::Udp, findings);
+    let name = table.optional("name", text(name), findings);
+    let record = table.with_default("record", text(record), DEFAULT_RECORD.to_owned(), findings);
+    let answer = table.optional("answer", text(texts::name), findings);
+    Some(CheckKind::Dns(DnsCheck {
+        transport: transport?,
+        name: name?.value,
+        record: record?,
+        answer: answer.map(|answer| answer.value),
+    }))
+}
+
+/// RFC 1035 §2.3.4: 63 bytes per label, and 255 in total including length bytes and the root.
+fn name(text: &str) -> Decoded<String> {
+    let bare = text.strip_suffix('.').unwrap_or(text);
+    let label = |label: &str| {
+        (1..=63).contains(&label.len()) && label.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'))
+    };
+    if text == "." || (bare.len() <= 253 && bare.split('.').all(label)) {
+        return Ok(if text == "." { text } else { bare }.to_ascii_lowercase());
+    }
+    Err(format!("`{}` is not a valid DNS name", clip(text)))
+}
+
+fn record(text: &str) -> Decoded<String> {
+    let upper = text.to_ascii_uppercase();
+    if RECORDS.contains(&upper.as_str()) {
+        return Ok(upper);
+    }
+    Err(format!("`{}` is not a supported record type: use one of {}", clip(text), RECORDS.join(", ")))
+}

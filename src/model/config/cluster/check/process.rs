@@ -1,0 +1,23 @@
+//! Keys of `process` checks.
+
+use super::texts;
+use crate::{config::{document::{Decoded, Table, clip, text}, problem::ProblemCollector, value}, CheckKind, check::process::ProcessCheck};
+
+pub(super) fn read(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<CheckKind> {
+    let (has_name, has_pidfile) = (table.has("name"), table.has("pidfile"));
+    let by_name = table.optional("name", text(value::process_name), findings);
+    let by_file = table.optional("pidfile", text(pidfile), findings);
+    if has_name == has_pidfile {
+        let what = "needs `name`, for example \"nginx\", or `pidfile`, for example \"/run/nginx.pid\"";
+        let both = if has_name { ", but not both" } else { "" };
+        findings.add(table.at, format!("{} of type \"process\" {what}{both}", table.title));
+        return None;
+    }
+    let by_name = by_name.map(|name| ProcessCheck::Name(name.value));
+    by_name.or(by_file.map(|path| ProcessCheck::Pidfile(path.value))).map(CheckKind::Process)
+}
+
+fn pidfile(text: &str) -> Decoded<String> {
+    let path = texts::file_on(text, "the servers")?;
+    if path.ends_with('/') { Err(format!("`{}` is a directory: name a file in it", clip(text))) } else { Ok(path) }
+}

@@ -1,0 +1,110 @@
+//! Parses and writes `forward`, `source_nat` and the tunnel keys of a service or server.
+
+use super::places::PORTS;
+use crate::{config::{document::{Decoded, Table, boolean, clip, integer, text}, problem::ProblemCollector, value::quoted}, ForwardMethod, Tunnel, TunnelChecksum};
+use std::fmt::{self, Write};
+
+const OF_TUNNELS: [&str; 3] = ["tunnel", "tunnel_port", "tunnel_checksum"];
+/// The IANA port for GUE.
+const DEFAULT_GUE_PORT: u16 = 6080;
+
+/// `inherited` applies if none of the keys is given. It is `None` if the inherited value was
+/// invalid.
+pub(super) fn read(
+    table: &mut Table<'_>,
+    inherited: Option<ForwardMethod>,
+    findings: &mut ProblemCollector<'_>,
+) -> Option<ForwardMethod> {
+    let from_director = table.optional("source_nat", boolean, findings);
+    let is_told = table.has("forward") || from_director.is_some() || OF_TUNNELS.iter().any(|key| table.has(key));
+    let method = table.with_default("forward", text(method), inherited.map_or("dr", ForwardMethod::name), findings);
+    let tunnel = table.optional("tunnel", text(tunnel), findings);
+    let port = table.optional("tunnel_port", integer::<u16>(PORTS), findings);
+    let checksum = table.optional("tunnel_checksum", text(checksum), findings);
+    if !is_told {
+        return inherited;
+    }
+    let method = method?;
+    if let Some(from_director) = from_director.as_ref().filter(|_| method != "nat") {
+        findings.add(from_director.at, format!("`source_nat` is for forward = \"nat\"; this is \"{method}\""));
+    }
+    match method {
+        "tun" => {}
+        other => {
+            let given = [tunnel.as_ref().map(|key| key.at), port.as_ref().map(|key| key.at), checksum.as_ref().map(|key| key.at)];
+            for (key, at) in OF_TUNNELS.iter().zip(given).filter_map(|(key, at)| Some((key, at?))) {
+                findings.add(at, format!("`{key}` is for forward = \"tun\"; this is \"{other}\""));
+            }
+            return Some(match from_director {
+                Some(from_director) if other == "nat" && from_director.value => ForwardMethod::SourceNat,
+                _ if other == "nat" => ForwardMethod::Nat,
+                _ => ForwardMethod::Dr,
+            });
+        }
+    }
+    let kind = tunnel.map_or("ipip", |tunnel| tunnel.value);
+    if let Some(port) = port.as_ref().filter(|_| kind != "gue") {
+        findings.add(port.at, format!("`tunnel_port` is for tunnel = \"gue\"; {kind} has no ports"));
+    }
+    let sum = checksum.as_ref().map_or(TunnelChecksum::None, |checksum| checksum.value);
+    let may_have = match kind {
+        "ipip" => sum == TunnelChecksum::None,
+        "gre" => sum != TunnelChecksum::Remote,
+        _ => true,
+    };
+    if let Some(checksum) = checksum.filter(|_| !may_have) {
+        findings.add(checksum.at, format!("`tunnel_checksum`: a tunnel of type \"{kind}\" has no such checksum"));
+    }
+    Some(ForwardMethod::Tun(match kind {
+        "gre" => Tunnel::Gre(sum),
+        "gue" => Tunnel::Gue { port: port.map_or(DEFAULT_GUE_PORT, |port| port.value), checksum: sum },
+        _ => Tunnel::Ipip,
+    }))
+}
+
+fn method(text: &str) -> Decoded<&'static str> {
+    // Also accepts the names used by `ipvsadm -L` and ldirectord.
+    match text {
+        "dr" | "route" | "gate" => Ok("dr"),
+        "nat" | "masq" => Ok("nat"),
+        "tun" | "tunnel" | "ipip" => Ok("tun"),
+        _ => Err(format!("`{}` is not a forwarding method: use dr, nat or tun", clip(text))),
+    }
+}
+
+fn tunnel(text: &str) -> Decoded<&'static str> {
+    ["ipip", "gre", "gue"]
+        .into_iter()
+        .find(|name| *name == text)
+        .ok_or_else(|| format!("`{}` is not a tunnel type: use ipip, gre or gue", clip(text)))
+}
+
+const CHECKSUMS: [(&str, TunnelChecksum); 3] =
+    [("none", TunnelChecksum::None), ("full", TunnelChecksum::Full), ("remote", TunnelChecksum::Remote)];
+
+fn checksum(text: &str) -> Decoded<TunnelChecksum> {
+    let found = CHECKSUMS.into_iter().find(|(name, _)| *name == text).map(|(_, checksum)| checksum);
+    found.ok_or_else(|| format!("`{}` is not a tunnel checksum: use none, full or remote", clip(text)))
+}
+
+pub(super) fn write(out: &mut String, indent: &str, method: ForwardMethod) -> fmt::Result {
+    writeln!(out, "{indent}forward = {}", quoted(method.name()))?;
+    if method == ForwardMethod::SourceNat {
+        writeln!(out, "{indent}source_nat = true")?;
+    }
+    let ForwardMethod::Tun(tunnel) = method else { return Ok(()) };
+    if tunnel != Tunnel::Ipip {
+        writeln!(out, "{indent}tunnel = {}", quoted(tunnel.name()))?;
+    }
+    if let Tunnel::Gue { port, .. } = tunnel
+        && port != DEFAULT_GUE_PORT
+    {
+        writeln!(out, "{indent}tunnel_port = {port}")?;
+    }
+    match CHECKSUMS.iter().find(|(_, checksum)| *checksum == tunnel.checksum()) {
+        Some((name, checksum)) if *checksum != TunnelChecksum::None => {
+            writeln!(out, "{indent}tunnel_checksum = {}", quoted(name))
+        }
+        _ => Ok(()),
+    }
+}

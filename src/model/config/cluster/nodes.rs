@@ -1,0 +1,27 @@
+//! Parses and writes `[nodes]`: the removal of unreachable members.
+
+use crate::config::{
+    document::{Table, text},
+    problem::ProblemCollector,
+    value::{self, quoted},
+};
+use crate::DurationText;
+use std::{
+    fmt::{self, Write},
+    ops::RangeInclusive,
+    time::Duration,
+};
+
+/// The minimum leaves time for a reboot.
+const RANGE: RangeInclusive<Duration> = Duration::from_secs(60)..=Duration::from_secs(30 * 86_400);
+
+pub(super) fn read(mut table: Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<Duration> {
+    let after = table.optional("remove_servers_after", text(value::duration(RANGE)), findings);
+    table.finish(findings);
+    after.map(|after| after.value)
+}
+
+pub(super) fn write(out: &mut String, remove_servers_after: Option<Duration>) -> fmt::Result {
+    let after = remove_servers_after.map(|after| quoted(&DurationText(after).to_string()));
+    after.iter().try_for_each(|after| writeln!(out, "[nodes]\nremove_servers_after = {after}"))
+}

@@ -1,0 +1,172 @@
+//! Parses and writes a service's pool policy: `floor`, `inhibit`, `slow_start`, `quorum`, the path
+//! fault keys and `[service.sorry_server]`.
+
+use super::{forward, places::HOMES, server};
+use crate::{config::{document::{Decoded, Table, boolean, clip, integer, text, whole}, problem::ProblemCollector, value::{self, quoted}}, DurationText, Floor, ForwardMethod, PathFaults, PoolQuorum, RealServer, Scheduler, WhenDown};
+use std::{
+    fmt::{self, Write},
+    net::IpAddr,
+    ops::RangeInclusive,
+    time::Duration,
+};
+use toml::de::DeValue;
+
+const SLOW_STARTS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(3600);
+const GRACES: RangeInclusive<Duration> = Duration::ZERO..=Duration::from_secs(3600);
+
+/// Returns `None` if any key is invalid. `is_checked` is true if any server of the service has a
+/// check.
+pub(super) fn read(
+    table: &mut Table<'_>,
+    scheduler: Option<&Scheduler>,
+    is_checked: bool,
+    findings: &mut ProblemCollector<'_>,
+) -> Option<WhenDown> {
+    let is_told = table.has("floor");
+    let floor = table.optional("floor", floor, findings).map(|floor| floor.value);
+    let sorry_server = table.table("sorry_server", "[service.sorry_server]", findings).map(|table| sorry_server(table, findings));
+    let slow_start = table.has("slow_start").then(|| slow_start(table, scheduler, findings));
+    let quorum = quorum(table, findings);
+    let inhibit = table.with_default("inhibit", boolean, false, findings);
+    let path_faults = path_faults(table, is_checked, findings);
+    Some(WhenDown {
+        floor: whole(is_told.then_some(floor))?,
+        sorry_server: whole(sorry_server)?,
+        slow_start: whole(slow_start)?,
+        quorum: whole(quorum)?,
+        inhibit: inhibit?,
+        path_faults: path_faults?,
+    })
+}
+
+/// Returns `None` if the key is absent, and `Some(None)` if it is invalid.
+fn quorum(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<Option<PoolQuorum>> {
+    let is_told = table.has("quorum");
+    let weight = table.optional("quorum", integer::<u32>(1..=i64::from(u32::MAX)), findings);
+    let hysteresis = table.optional("quorum_hysteresis", integer::<u32>(0..=i64::from(u32::MAX)), findings);
+    let Some(weight) = weight else {
+        if let Some(hysteresis) = hysteresis.filter(|_| !is_told) {
+            findings.add(hysteresis.at, "`quorum_hysteresis` needs `quorum`");
+        }
+        return is_told.then_some(None);
+    };
+    let (hysteresis, at) = hysteresis.map_or((0, weight.at), |hysteresis| (hysteresis.value, hysteresis.at));
+    if hysteresis >= weight.value {
+        findings
+            .add(at, format!("`quorum_hysteresis`: with {hysteresis}, a quorum of {} could never be lost: use a smaller value", weight.value));
+    }
+    Some(Some(PoolQuorum { weight: weight.value, hysteresis }))
+}
+
+fn path_faults(table: &mut Table<'_>, is_checked: bool, findings: &mut ProblemCollector<'_>) -> Option<PathFaults> {
+    let (tells_grace, tells_share) = (table.has("path_fault_grace"), table.has("path_fault_share"));
+    let grace = table.optional("path_fault_grace", text(value::duration(GRACES)), findings);
+    let share = table.optional("path_fault_share", text(fault_share), findings);
+    let places = grace.iter().map(|grace| grace.at).chain(share.iter().map(|share| share.at));
+    if let Some(at) = places.min().filter(|_| !is_checked) {
+        findings.add(at, "`path_fault_grace` and `path_fault_share` need [service.check]");
+    }
+    let usual = PathFaults::default();
+    Some(PathFaults {
+        grace: whole(tells_grace.then_some(grace))?.map_or(usual.grace, |grace| grace.value),
+        share: whole(tells_share.then_some(share))?.map_or(usual.share, |share| share.value),
+    })
+}
+
+fn fault_share(text: &str) -> Decoded<u8> {
+    let share = percent(text).filter(|share| *share > 0);
+    share.ok_or_else(|| format!("`{}` is not a valid percentage: use \"1%\" to \"100%\"", clip(text)))
+}
+
+fn percent(text: &str) -> Option<u8> {
+    text.strip_suffix('%').and_then(|share| share.trim_end().parse().ok()).filter(|share| *share <= 100)
+}
+
+fn slow_start(table: &mut Table<'_>, scheduler: Option<&Scheduler>, findings: &mut ProblemCollector<'_>) -> Option<Duration> {
+    let time = table.optional("slow_start", text(value::duration(SLOW_STARTS)), findings)?;
+    if time.value.subsec_nanos() != 0 {
+        findings.add(time.at, "`slow_start`: use whole seconds");
+    }
+    if let Some(scheduler) = scheduler.filter(|scheduler| !scheduler.spreads_by_weight()) {
+        let others = Scheduler::ALL.iter().filter(|other| other.spreads_by_weight()).map(ToString::to_string);
+        let others = others.collect::<Vec<_>>().join(", ");
+        let why = format!(
+            "`slow_start` works by ramping up weights, which scheduler {scheduler} does not honour: use one of {others}"
+        );
+        findings.add(time.at, why);
+    }
+    Some(time.value)
+}
+
+fn floor(value: &DeValue<'_>) -> Decoded<Floor> {
+    if value.is_integer() || value.as_str().is_some_and(|text| text.parse::<u16>().is_ok()) {
+        return integer(0..=65535)(value).map(Floor::Servers);
+    }
+    text(|text| {
+        percent(text)
+            .map(Floor::Percent)
+            .ok_or_else(|| format!("`{}` is not valid: use a number of servers, or a percentage like \"30%\"", clip(text)))
+    })(value)
+}
+
+fn sorry_server(mut table: Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<RealServer> {
+    let (address, port) = server::endpoint(&mut table, sorry_address, findings);
+    let is_director = address.as_ref().is_some_and(|address| address.value.is_loopback());
+    let usual = if is_director { ForwardMethod::Dr } else { ForwardMethod::Nat };
+    let forward = forward::read(&mut table, Some(usual), findings);
+    table.finish_knowing(&HOMES, findings);
+    let (address, forward) = (address?, forward?);
+    if is_director && forward != ForwardMethod::Dr {
+        let what = format!(
+            "{} is the director itself, which only supports forward = \"dr\": omit `forward`",
+            address.value
+        );
+        findings.add(address.at, what);
+    }
+    Some(RealServer::sorry(address.value, port.map(|port| port.value), forward))
+}
+
+/// A host address, or a loopback address for the active director itself.
+fn sorry_address(text: &str) -> Decoded<IpAddr> {
+    match text.parse::<IpAddr>() {
+        Ok(address) if address.is_loopback() => Ok(address),
+        Ok(_) | Err(_) => value::host_address(text),
+    }
+}
+
+pub(super) fn write_keys(out: &mut String, when_down: &WhenDown) -> fmt::Result {
+    if let Some(time) = when_down.slow_start {
+        writeln!(out, "slow_start = {}", quoted(&DurationText(time).to_string()))?;
+    }
+    if let Some(PoolQuorum { weight, hysteresis }) = when_down.quorum {
+        writeln!(out, "quorum = {weight}")?;
+        if hysteresis > 0 {
+            writeln!(out, "quorum_hysteresis = {hysteresis}")?;
+        }
+    }
+    if when_down.inhibit {
+        writeln!(out, "inhibit = true")?;
+    }
+    let (PathFaults { grace, share }, usual) = (when_down.path_faults, PathFaults::default());
+    if grace != usual.grace {
+        writeln!(out, "path_fault_grace = {}", quoted(&DurationText(grace).to_string()))?;
+    }
+    if share != usual.share {
+        writeln!(out, "path_fault_share = \"{share}%\"")?;
+    }
+    match when_down.floor {
+        None => Ok(()),
+        Some(Floor::Servers(floor)) => writeln!(out, "floor = {floor}"),
+        Some(share) => writeln!(out, "floor = {}", quoted(&share.to_string())),
+    }
+}
+
+pub(super) fn write_sorry_server(out: &mut String, when_down: &WhenDown) -> fmt::Result {
+    let Some(server) = &when_down.sorry_server else { return Ok(()) };
+    writeln!(out, "\n  [service.sorry_server]")?;
+    writeln!(out, "  address = {}", quoted(&server.address.to_string()))?;
+    if let Some(port) = server.port {
+        writeln!(out, "  port = {port}")?;
+    }
+    forward::write(out, "  ", server.forward)
+}

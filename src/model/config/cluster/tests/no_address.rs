@@ -1,0 +1,32 @@
+//! Tests of VIP groups without addresses.
+
+use super::problems;
+use crate::{config::cluster::{parse, to_toml}, OnQuorumLoss, VipGroup};
+
+const CLOUD: &str = "[[vip]]\nname = \"cloud\"\naddresses = []\n";
+
+#[test]
+fn addressless_group_is_leased_and_round_trips() {
+    let rules = parse("f", &format!("{CLOUD}prefer = [\"d1\"]\n")).unwrap();
+    let written = to_toml(&rules);
+    assert_eq!(written, format!("{CLOUD}prefer = [\"d1\"]\n"));
+    let VipGroup { addresses, on_quorum_loss, .. } = rules.vips.into_values().next().unwrap();
+    assert_eq!((addresses.len(), on_quorum_loss), (0, OnQuorumLoss::Release));
+}
+
+#[test]
+fn keys_that_need_an_address_are_rejected() {
+    for (key, lines) in [
+        ("interface", "interface = \"eth0\""),
+        ("on_quorum_loss", "on_quorum_loss = \"fallback\""),
+        ("vrrp", "[vip.vrrp]\nvrid = 1"),
+        ("rule", "[[vip.rule]]\ntable = 7"),
+    ] {
+        let found = problems(&format!("{CLOUD}{lines}\n"));
+        let said = format!("`{key}` is of no use to a group without `addresses`: leave it off, or add one");
+        assert!(found.len() == 1 && found[0].ends_with(&said), "{found:?}");
+    }
+    let service = format!("{CLOUD}[[service]]\nname = \"http\"\nvip = \"cloud\"\nport = 80\n");
+    assert_eq!(problems(&service), ["c.toml:6:7: VIP group `cloud` has no address by which clients could reach a service"]);
+    assert!(problems("[[vip]]\nname = \"cloud\"\n").iter().any(|line| line.ends_with("[[vip]] needs `addresses`")));
+}

@@ -1,0 +1,146 @@
+//! Parses and writes `[[vip]]`.
+
+use super::{
+    places::HOMES,
+    preference,
+    vip_routing::{self, DraftRouting},
+    vrrp::{self, DraftVrrp},
+};
+use crate::{config::{document::{At, Decoded, Table, clip, parsed, text, whole}, problem::ProblemCollector, value::{self, quoted}}, OnQuorumLoss, Preference, VipGroup, VipName, VrrpInstance};
+use std::{
+    collections::BTreeMap,
+    fmt::{self, Write},
+    net::IpAddr,
+};
+
+/// A partly validated VIP group.
+pub(super) struct DraftVip {
+    pub(super) at: usize,
+    pub(super) name: Option<At<VipName>>,
+    pub(super) addresses: Vec<At<IpAddr>>,
+    elsewhere: BTreeMap<IpAddr, String>,
+    pub(super) interface: Option<String>,
+    on_quorum_loss: OnQuorumLoss,
+    pub(super) preference: Preference,
+    pub(super) vrrp: Option<DraftVrrp>,
+    pub(super) routing: DraftRouting,
+}
+
+pub(super) fn read(mut table: Table<'_>, findings: &mut ProblemCollector<'_>) -> DraftVip {
+    let name = table.required("name", parsed, findings);
+    let addresses = table.required_list("addresses", text(value::placed_addresses), findings);
+    if addresses.as_ref().is_some_and(|list| list.is_empty) {
+        return without_address(table, name, findings);
+    }
+    let interface = table.required("interface", text(value::interface), findings);
+    let on_quorum_loss = table.with_default("on_quorum_loss", text(on_quorum_loss), OnQuorumLoss::default(), findings);
+    let vrrp = table.table("vrrp", "[vip.vrrp]", findings).map(|table| vrrp::read(table, findings));
+    let at = table.at;
+    if vrrp.is_some() && table.has("on_quorum_loss") {
+        findings.add(at, "`on_quorum_loss` is for leased groups: VRRP does not use the quorum");
+    }
+    let preference = preference::read(&mut table, vrrp.is_some(), findings);
+    let (mut all, mut elsewhere) = (Vec::new(), BTreeMap::new());
+    if let Some(list) = addresses {
+        for At { value: (found, on), at } in list.items {
+            value::spend_range(at, &found, findings);
+            elsewhere.extend(on.into_iter().flat_map(|on| found.iter().map(move |address| (*address, on.clone()))));
+            all.extend(found.into_iter().map(|value| At { value, at }));
+        }
+    }
+    let routing = vip_routing::read(&mut table, &all, findings);
+    table.finish_knowing(&HOMES, findings);
+    // Naming the group's own interface is redundant.
+    elsewhere.retain(|_, on| interface.as_ref().is_none_or(|interface| interface.value != *on));
+    DraftVip {
+        at,
+        name,
+        addresses: all,
+        elsewhere,
+        interface: interface.map(|found| found.value),
+        on_quorum_loss: on_quorum_loss.unwrap_or_default(),
+        preference,
+        vrrp,
+        routing,
+    }
+}
+
+/// A group without addresses has a holder but no kernel state.
+fn without_address(mut table: Table<'_>, name: Option<At<VipName>>, findings: &mut ProblemCollector<'_>) -> DraftVip {
+    for key in ["interface", "on_quorum_loss", "vrrp", "route", "rule"] {
+        if let Some(at) = table.unread(key) {
+            findings.add(at, format!("`{key}` has no effect on a group without addresses: remove it, or add an address"));
+        }
+    }
+    let (at, preference) = (table.at, preference::read(&mut table, false, findings));
+    table.finish_knowing(&HOMES, findings);
+    DraftVip {
+        at,
+        name,
+        addresses: Vec::new(),
+        elsewhere: BTreeMap::new(),
+        interface: Some(String::new()),
+        // Without an address, fallback mode could not detect another holder.
+        on_quorum_loss: OnQuorumLoss::Release,
+        preference,
+        vrrp: None,
+        routing: DraftRouting::default(),
+    }
+}
+
+impl DraftVip {
+    /// Only a group without addresses has an empty interface name.
+    pub(super) fn has_no_address(&self) -> bool {
+        self.interface.as_deref() == Some("")
+    }
+
+    /// The addresses that `instance` advertises, apart from the link-local one.
+    pub(super) fn advertised(&self, instance: &VrrpInstance) -> Vec<IpAddr> {
+        let all = self.addresses.iter().map(|address| address.value);
+        all.filter(|address| instance.advertises(address, self.elsewhere.contains_key(address))).collect()
+    }
+
+    pub(super) fn into_group(self) -> Option<VipGroup> {
+        let addresses = self.addresses.into_iter().map(|address| address.value).collect();
+        Some(VipGroup {
+            name: self.name?.value,
+            addresses,
+            interface: self.interface?,
+            elsewhere: self.elsewhere,
+            on_quorum_loss: self.on_quorum_loss,
+            vrrp: whole(self.vrrp.map(|vrrp| vrrp.value))?,
+            routing: self.routing.into_routing(),
+            preference: self.preference,
+        })
+    }
+}
+
+fn on_quorum_loss(text: &str) -> Decoded<OnQuorumLoss> {
+    match text {
+        "fallback" => Ok(OnQuorumLoss::Fallback),
+        "release" => Ok(OnQuorumLoss::Release),
+        other => {
+            Err(format!("`{}` is not a quorum loss policy: use fallback or release", clip(other)))
+        }
+    }
+}
+
+pub(super) fn write(out: &mut String, vip: &VipGroup) -> fmt::Result {
+    let place = |address: &IpAddr| match vip.elsewhere.get(address) {
+        Some(interface) => quoted(&format!("{address} dev {interface}")),
+        None => quoted(&address.to_string()),
+    };
+    let addresses: Vec<String> = vip.addresses.iter().map(place).collect();
+    writeln!(out, "[[vip]]")?;
+    writeln!(out, "name = {}", quoted(vip.name.as_str()))?;
+    writeln!(out, "addresses = [{}]", addresses.join(", "))?;
+    if !vip.addresses.is_empty() {
+        writeln!(out, "interface = {}", quoted(&vip.interface))?;
+    }
+    if vip.on_quorum_loss != OnQuorumLoss::default() && !vip.addresses.is_empty() {
+        writeln!(out, "on_quorum_loss = {}", quoted(&vip.on_quorum_loss.to_string()))?;
+    }
+    preference::write(out, &vip.preference)?;
+    vip.vrrp.iter().try_for_each(|instance| vrrp::write(out, instance))?;
+    vip_routing::write(out, &vip.routing)
+}

@@ -1,0 +1,179 @@
+//! Parses and writes `[vip.vrrp]`.
+
+use super::vrrp_hmac;
+use crate::{config::{document::{At, Decoded, Table, boolean, clip, integer, parsed, text, whole}, problem::ProblemCollector, value::{self, quoted}}, DurationText, VrrpChecksum, VrrpInstance, VrrpProtocol, vrrp_router::{RouterSettings, version}};
+use std::{
+    collections::BTreeSet,
+    fmt::{self, Write},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr},
+    time::Duration,
+};
+
+/// The default in RFC 9568 §6.1.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// keepalived truncates passwords to this length.
+const MAX_PASSWORD: usize = 8;
+
+/// `None` if the table is invalid.
+pub(super) type DraftVrrp = At<Option<VrrpInstance>>;
+
+pub(super) fn read(mut table: Table<'_>, findings: &mut ProblemCollector<'_>) -> DraftVrrp {
+    let at = table.at;
+    let vrid = table.required("vrid", integer(1..=255), findings);
+    let protocol = protocol(&mut table, findings);
+    // If the version is invalid, accept any interval that some version allows.
+    let lasts = |text: &str| interval(text, protocol.as_ref());
+    let interval = table.with_default("interval", text(lasts), INTERVAL, findings);
+    let priorities = table.table("priorities", "[vip.vrrp.priorities]", findings);
+    let priorities = priorities.map(|table| table.each(value::node_name, integer(1..=255), findings)).unwrap_or_default();
+    let preempt = table.with_default("preempt", boolean, true, findings);
+    let preempt_delay = table.with_default("preempt_delay", text(preempt_delay), Duration::ZERO, findings);
+    let sync = table.optional("sync", parsed, findings);
+    let peers = table.list("peers", text(peer), findings);
+    let link_local = table.optional("link_local", text(link_local), findings);
+    let excluded = table.list("excluded", text(value::host_addresses), findings);
+    excluded.iter().flat_map(|list| &list.items).for_each(|range| value::spend_range(range.at, &range.value, findings));
+    let accept = table.with_default("accept", boolean, true, findings);
+    let virtual_mac = table.with_default("virtual_mac", boolean, false, findings);
+    let hmac = table.table("auth_hmac", "[vip.vrrp.auth_hmac]", findings);
+    if let (Some(table), Some(VrrpProtocol::V2 { password: Some(_) })) = (&hmac, &protocol) {
+        findings.add(table.at, "[vip.vrrp.auth_hmac] replaces `password`: remove one of them");
+    }
+    let hmac = hmac.map(|table| vrrp_hmac::read(table, interval.unwrap_or(INTERVAL), findings));
+    table.finish(findings);
+    let instance = || {
+        Some(VrrpInstance {
+            vrid: vrid?.value,
+            protocol: protocol?,
+            interval: interval?,
+            priorities,
+            preempt: preempt?,
+            preempt_delay: preempt_delay?,
+            sync: sync.map(|sync| sync.value),
+            peers: peers.into_iter().flat_map(|list| list.items).map(|peer| peer.value).collect(),
+            link_local: link_local.map(|address| address.value),
+            excluded: excluded.map(|list| list.items.into_iter().flat_map(|addresses| addresses.value).collect()),
+            accept: accept?,
+            virtual_mac: virtual_mac?,
+            hmac: whole(hmac)?,
+        })
+    };
+    At { value: instance(), at }
+}
+
+fn protocol(table: &mut Table<'_>, findings: &mut ProblemCollector<'_>) -> Option<VrrpProtocol> {
+    let version: Option<u8> = table.with_default("version", integer(2..=3), 3, findings);
+    let password = table.optional("password", text(password), findings);
+    let checksum = table.optional("checksum", text(checksum), findings);
+    match (version?, password, checksum) {
+        (2, _, Some(checksum)) => {
+            findings.add(checksum.at, "`checksum` is only for version 3");
+            None
+        }
+        (2, password, None) => Some(VrrpProtocol::V2 { password: password.map(|password| password.value) }),
+        (_, Some(password), _) => {
+            findings.add(password.at, "`password`: VRRP version 3 has no passwords: remove it, or set `version = 2`");
+            None
+        }
+        (_, None, checksum) => Some(VrrpProtocol::V3 { checksum: checksum.map(|checksum| checksum.value).unwrap_or_default() }),
+    }
+}
+
+/// Placeholder settings for this version, used to validate a single value.
+fn any_router(protocol: Option<&VrrpProtocol>) -> RouterSettings {
+    let protocol = protocol.map_or(version(&VrrpProtocol::V3 { checksum: VrrpChecksum::default() }), version);
+    RouterSettings::new(protocol, 1, vec![Ipv4Addr::LOCALHOST.into()]).expect("an ID and an IPv4 address suffice")
+}
+
+fn interval(text: &str, protocol: Option<&VrrpProtocol>) -> Decoded<Duration> {
+    let DurationText(interval) = clip(text).parse()?;
+    let checked = any_router(protocol).with_interval(interval);
+    checked.map(|_| interval).map_err(|why| why.to_string())
+}
+
+fn preempt_delay(text: &str) -> Decoded<Duration> {
+    let DurationText(delay) = clip(text).parse()?;
+    any_router(None).with_preempt_delay(delay).map(|_| delay).map_err(|why| why.to_string())
+}
+
+/// Peers may also be given by their link-local address.
+fn peer(text: &str) -> Decoded<IpAddr> {
+    link_local(text).map(IpAddr::V6).or_else(|_| value::host_address(text))
+}
+
+fn password(text: &str) -> Decoded<String> {
+    let is_one = !text.is_empty() && text.len() <= MAX_PASSWORD && text.chars().all(|letter| letter.is_ascii_graphic());
+    is_one.then(|| text.to_owned()).ok_or_else(|| {
+        format!("invalid VRRP password: use 1 to {MAX_PASSWORD} printable ASCII characters (keepalived truncates longer ones)")
+    })
+}
+
+fn checksum(text: &str) -> Decoded<VrrpChecksum> {
+    match text {
+        "pseudo-header" => Ok(VrrpChecksum::PseudoHeader),
+        "message-only" => Ok(VrrpChecksum::MessageOnly),
+        other => Err(format!("`{}` is not a checksum type: use pseudo-header or message-only", clip(other))),
+    }
+}
+
+fn link_local(text: &str) -> Decoded<Ipv6Addr> {
+    let address = text.parse().ok().filter(Ipv6Addr::is_unicast_link_local);
+    address.ok_or_else(|| format!("`{}` is not a link-local address like fe80::51", clip(text)))
+}
+
+pub(super) fn write(out: &mut String, instance: &VrrpInstance) -> fmt::Result {
+    let VrrpInstance {
+        vrid,
+        protocol,
+        interval,
+        priorities,
+        preempt,
+        preempt_delay,
+        sync,
+        peers,
+        link_local,
+        excluded,
+        accept,
+        virtual_mac,
+        hmac,
+    } = instance;
+    writeln!(out, "\n  [vip.vrrp]\n  vrid = {vrid}")?;
+    match protocol {
+        VrrpProtocol::V2 { password } => {
+            writeln!(out, "  version = 2")?;
+            password.iter().try_for_each(|password| writeln!(out, "  password = {}", quoted(password)))?;
+        }
+        VrrpProtocol::V3 { checksum: VrrpChecksum::PseudoHeader } => {}
+        VrrpProtocol::V3 { checksum: VrrpChecksum::MessageOnly } => writeln!(out, "  checksum = \"message-only\"")?,
+    }
+    if *interval != INTERVAL {
+        writeln!(out, "  interval = {}", quoted(&DurationText(*interval).to_string()))?;
+    }
+    if !priorities.is_empty() {
+        let each: Vec<String> =
+            priorities.iter().map(|(node, priority)| format!("{} = {priority}", quoted(node.as_str()))).collect();
+        writeln!(out, "  priorities = {{ {} }}", each.join(", "))?;
+    }
+    if !preempt {
+        writeln!(out, "  preempt = false")?;
+    }
+    if !preempt_delay.is_zero() {
+        writeln!(out, "  preempt_delay = {}", quoted(&DurationText(*preempt_delay).to_string()))?;
+    }
+    sync.iter().try_for_each(|sync| writeln!(out, "  sync = {}", quoted(sync.as_str())))?;
+    let list = |addresses: &BTreeSet<IpAddr>| {
+        addresses.iter().map(|address| quoted(&address.to_string())).collect::<Vec<_>>().join(", ")
+    };
+    if !peers.is_empty() {
+        writeln!(out, "  peers = [{}]", list(peers))?;
+    }
+    link_local.iter().try_for_each(|address| writeln!(out, "  link_local = {}", quoted(&address.to_string())))?;
+    excluded.iter().try_for_each(|excluded| writeln!(out, "  excluded = [{}]", list(excluded)))?;
+    if !accept {
+        writeln!(out, "  accept = false")?;
+    }
+    if *virtual_mac {
+        writeln!(out, "  virtual_mac = true")?;
+    }
+    hmac.iter().try_for_each(|hmac| vrrp_hmac::write(out, hmac, *interval))
+}

@@ -1,0 +1,122 @@
+//! Parses and writes `[vip.vrrp.auth_hmac]`. Error messages never show a key.
+
+use crate::{config::{document::{Decoded, Table, clip, integer, text}, problem::ProblemCollector, value::quoted}, DurationText, VrrpHmac, VrrpHmacMode, VrrpKey};
+use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
+use std::{
+    fmt::{self, Write},
+    time::Duration,
+};
+
+/// Placeholder for a key in a read-only export.
+const HIDDEN: &str = "hidden";
+/// keepalived's maximum time window, in seconds.
+const LONGEST_WINDOW: u64 = 300;
+
+/// Returns `None` if the table is invalid. The advertisement `interval` determines the default time
+/// window.
+pub(super) fn read(mut table: Table<'_>, interval: Duration, findings: &mut ProblemCollector<'_>) -> Option<VrrpHmac> {
+    let (at, before) = (table.at, findings.count());
+    let keys = table.table("keys", "[vip.vrrp.auth_hmac.keys]", findings);
+    let keys = keys.map(|table| table.each(id, text(key), findings)).unwrap_or_default();
+    if keys.is_empty() && findings.count() == before {
+        findings
+            .add(at, "[vip.vrrp.auth_hmac] needs `keys`, like { 1 = \"hex:…\" }: generate the digits with `openssl rand -hex 32`");
+    }
+    let are_known = findings.count() == before;
+    let active_key = table.optional("active_key", integer::<u8>(1..=255), findings);
+    let only = keys.keys().next().copied().filter(|_| keys.len() == 1);
+    match &active_key {
+        Some(active) if are_known && !keys.contains_key(&active.value) => {
+            findings.add(active.at, format!("`active_key`: `keys` has no key {}", active.value));
+        }
+        None if are_known && only.is_none() && !table.has("active_key") => {
+            findings.add(at, "[vip.vrrp.auth_hmac] needs `active_key`: the id of the signing key");
+        }
+        Some(_) | None => {}
+    }
+    let mode = table.with_default("mode", text(mode), VrrpHmacMode::default(), findings);
+    let by_time = table.with_default("anti_replay", text(anti_replay), true, findings);
+    let time_window = table.optional("time_window", text(time_window), findings);
+    if let (Some(false), Some(window)) = (by_time, &time_window) {
+        findings.add(window.at, "`time_window` has no effect with `anti_replay = \"monotonic\"`: remove one of them");
+    }
+    table.finish(findings);
+    let time_window = time_window.map_or_else(|| default_window(interval), |window| window.value);
+    Some(VrrpHmac {
+        keys,
+        active_key: active_key.map(|active| active.value).or(only)?,
+        mode: mode?,
+        time_window: by_time?.then_some(time_window),
+    })
+}
+
+/// Three intervals and at least 5 s, as in keepalived.
+fn default_window(interval: Duration) -> Duration {
+    Duration::from_secs((interval * 3).as_secs().clamp(5, LONGEST_WINDOW))
+}
+
+fn id(text: &str) -> Decoded<u8> {
+    let id = text.parse().ok().filter(|id: &u8| *id > 0 && id.to_string() == text);
+    id.ok_or_else(|| format!("`{}` is not a key id: use 1 to 255", clip(text)))
+}
+
+/// As in keepalived.conf(5): hexadecimal digits after `hex:`, otherwise the text itself.
+fn key(text: &str) -> Decoded<VrrpKey> {
+    let bytes = match text.strip_prefix("hex:") {
+        Some(digits) => {
+            HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).map_err(|_| "`hex:` must be followed by pairs of hex digits")?
+        }
+        None if text == HIDDEN => {
+            return Err("this is a placeholder from a read-only export: put the real key here".to_owned());
+        }
+        None if text.starts_with("file:") => {
+            return Err("`file:` is not supported: put the key itself here".to_owned());
+        }
+        None => text.as_bytes().to_vec(),
+    };
+    let (length, limits) = (bytes.len(), VrrpKey::BYTES);
+    VrrpKey::new(bytes).ok_or_else(|| {
+        format!(
+            "the key has {length} bytes: use {} to {}; `openssl rand -hex 32` generates digits for \"hex:…\"",
+            limits.start(),
+            limits.end()
+        )
+    })
+}
+
+fn mode(text: &str) -> Decoded<VrrpHmacMode> {
+    let all = [VrrpHmacMode::ReceiveOnly, VrrpHmacMode::Permissive, VrrpHmacMode::Enforce];
+    let found = all.into_iter().find(|mode| mode.to_string() == text);
+    found.ok_or_else(|| format!("`{}` is not a mode: use receive-only, permissive or enforce", clip(text)))
+}
+
+/// Returns true for time-based replay protection.
+fn anti_replay(text: &str) -> Decoded<bool> {
+    match text {
+        "time" => Ok(true),
+        "monotonic" => Ok(false),
+        other => Err(format!("`{}` is not an anti-replay method: use time or monotonic", clip(other))),
+    }
+}
+
+fn time_window(text: &str) -> Decoded<Duration> {
+    let DurationText(window) = clip(text).parse()?;
+    let fits = (1..=LONGEST_WINDOW).contains(&window.as_secs()) && window.subsec_nanos() == 0;
+    fits.then_some(window)
+        .ok_or_else(|| format!("{} is not a valid time window: use whole seconds from 1s to {LONGEST_WINDOW}s", clip(text)))
+}
+
+pub(super) fn write(out: &mut String, hmac: &VrrpHmac, interval: Duration) -> fmt::Result {
+    let VrrpHmac { keys, active_key, mode, time_window } = hmac;
+    let text = |key: &VrrpKey| key.expose().map_or_else(|| HIDDEN.to_owned(), |bytes| format!("hex:{}", HEXLOWER.encode(bytes)));
+    let keys: Vec<String> = keys.iter().map(|(id, key)| format!("{id} = {}", quoted(&text(key)))).collect();
+    writeln!(out, "\n  [vip.vrrp.auth_hmac]\n  keys = {{ {} }}\n  active_key = {active_key}", keys.join(", "))?;
+    if *mode != VrrpHmacMode::default() {
+        writeln!(out, "  mode = {}", quoted(&mode.to_string()))?;
+    }
+    match time_window {
+        None => writeln!(out, "  anti_replay = \"monotonic\""),
+        Some(window) if *window == default_window(interval) => Ok(()),
+        Some(window) => writeln!(out, "  time_window = {}", quoted(&DurationText(*window).to_string())),
+    }
+}

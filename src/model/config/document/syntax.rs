@@ -1,0 +1,172 @@
+//! Replaces TOML syntax errors with their likely causes, one message per cause.
+
+use super::decode::clip;
+use lvs_base::text::{Format, Text, characters::Suspect, decode, prompt};
+use crate::{config::{keepalived, problem::{ProblemCollector, Problems}}, state::listed};
+use std::{collections::BTreeMap, ops::Range, path::Path};
+use toml::de::DeValue;
+use toml_parser::{Source, lexer::TokenKind};
+
+/// Parsing stops when this many lines have errors.
+const MAX_LINES: usize = 1000;
+
+/// The first syntax error of each line.
+pub(in crate::config) struct SyntaxErrors<'s> {
+    text: &'s str,
+    /// By the offset of the line.
+    lines: BTreeMap<usize, LineError>,
+}
+
+struct LineError {
+    end: usize,
+    at: usize,
+    message: String,
+}
+
+impl<'s> SyntaxErrors<'s> {
+    pub(super) fn new(text: &'s str) -> Self {
+        Self { text, lines: BTreeMap::new() }
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.lines.len() >= MAX_LINES
+    }
+
+    pub(super) fn add(&mut self, at: usize, message: &str) {
+        let at = self.text.floor_char_boundary(at);
+        if !self.is_full() && self.lines.range(..=at).next_back().is_none_or(|(_, line)| line.end < at) {
+            let Range { start, end } = line_around(self.text, at);
+            self.lines.insert(start, LineError { end, at, message: message.to_owned() });
+        }
+    }
+
+    /// Fails if there are errors. `wanted` is the expected kind of file.
+    pub(in crate::config) fn check(self, file: &str, wanted: Format) -> Result<(), Problems> {
+        let mut findings = ProblemCollector::new(file, self.text);
+        if !self.lines.is_empty() {
+            match other_format(file, self.text, wanted) {
+                Some((at, message)) => findings.add(at, message),
+                None => self.explain(&mut findings),
+            }
+        }
+        findings.finish(Some(()))
+    }
+
+    fn explain(self, findings: &mut ProblemCollector<'_>) {
+        // Pasting leaves the same fault on many lines.
+        let mut pasted = BTreeMap::<String, Vec<usize>>::new();
+        for (start, LineError { end, at, message }) in self.lines {
+            let line = &self.text[start..end];
+            match paste_fault(line) {
+                Some((offset, cause)) => pasted.entry(cause).or_default().push(start + offset),
+                None => findings.add(at, typing_fault(line).unwrap_or(message)),
+            }
+        }
+        for (cause, places) in pasted {
+            let others: Vec<usize> = places[1..].iter().map(|at| findings.line_of(*at)).collect();
+            let also = if others.is_empty() { String::new() } else { format!(" (also on line {})", listed(&others)) };
+            findings.add(places[0], format!("{cause}{also}"));
+        }
+    }
+}
+
+fn line_around(text: &str, at: usize) -> Range<usize> {
+    text[..at].rfind('\n').map_or(0, |end| end + 1)..text[at..].find('\n').map_or(text.len(), |end| at + end)
+}
+
+/// Detects that an unparsable text is in another format, and returns the position and a message.
+pub(in crate::config) fn other_format(file: &str, text: &str, wanted: Format) -> Option<(usize, String)> {
+    let is_called_json = Path::new(file).extension().is_some_and(|ending| ending.eq_ignore_ascii_case("json"));
+    let (at, found) = Format::guess(text).or(is_called_json.then_some((0, Format::Json)))?;
+    let remedy = match found {
+        _ if found == wanted => return None,
+        Format::ClusterFile => "pass it to `lvs-agent apply`",
+        Format::AgentFile => "pass it with --config",
+        _ if wanted == Format::AgentFile => "`lvs-agent configure` writes one",
+        Format::IpvsListing | Format::IpvsRules | Format::Script => {
+            "`lvs-agent ipvs restore FILE` creates one from ipvsadm's rules"
+        }
+        Format::Keepalived | Format::Ldirectord | Format::Heartbeat => {
+            "`ipvsadm -Sn | lvs-agent ipvs restore -` on the active director writes one"
+        }
+        Format::Haproxy | Format::Nginx | Format::Json | Format::Yaml => "`lvs-agent export` writes one",
+    };
+    Some(match found {
+        Format::ClusterFile | Format::AgentFile => (at, format!("this is {found}, not {wanted}: {remedy}")),
+        _ => (at, format!("this is {found}, and {wanted} is TOML: {remedy}")),
+    })
+}
+
+/// Finds a copy-and-paste artefact in a line, with its offset.
+fn paste_fault(line: &str) -> Option<(usize, String)> {
+    if prompt::strip(line).is_some() {
+        return Some((0, "this line is a shell prompt, copied from a terminal: remove it".to_owned()));
+    }
+    if line.trim_start().starts_with("```") {
+        return Some((0, "this line is a Markdown fence: remove it".to_owned()));
+    }
+    let (at, suspect) = Source::new(line)
+        .lex()
+        .find_map(|token| {
+            let at = token.span().start();
+            let content = &line[at..token.span().end()];
+            let is_closed = |quote| content.len() > 1 && content.ends_with(quote);
+            // Strings and comments may hold any character but controls.
+            let is_free = match token.kind() {
+                TokenKind::Comment => true,
+                TokenKind::BasicString | TokenKind::MlBasicString => is_closed('"'),
+                TokenKind::LiteralString | TokenKind::MlLiteralString => is_closed('\''),
+                _ => false,
+            };
+            let skipped = if is_free { content.find(|c: char| c.is_ascii_control() && c != '\t')? } else { 0 };
+            Suspect::find(&content[skipped..]).map(|(offset, suspect)| (at + skipped + offset, suspect))
+        })
+        // The lexer skips a byte order mark at the start of its input.
+        .or_else(|| Suspect::find(line).filter(|_| line.starts_with('\u{feff}')))?;
+    Some((at, format!("this line has {suspect}")))
+}
+
+/// Recognises the syntax of other configuration files. Values are left out, since they may be secret.
+fn typing_fault(line: &str) -> Option<String> {
+    let line = line.trim();
+    if line.starts_with([';', '!']) || line.starts_with("//") {
+        return Some("comments start with `#`".to_owned());
+    }
+    let (key, rest) = line.split_at(line.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(line.len()));
+    if !key.starts_with(char::is_alphabetic) {
+        return None;
+    }
+    let (key, rest) = (clip(key), rest.split('#').next().unwrap_or_default().trim());
+    if let Some(hint) = keepalived::keyword_hint(&key) {
+        return Some(format!("`{key}`: {hint}"));
+    }
+    let Some(value) = rest.strip_prefix('=').map(str::trim) else {
+        return (!line.contains('=')).then(|| format!("`{key}` needs `=` and a value, as in `port = 80`"));
+    };
+    let is_valid = value.bytes().all(|byte| byte.is_ascii_digit()) || DeValue::parse(value).is_ok();
+    if is_valid || value.contains(['"', '\'', '{']) || value.starts_with('[') != value.ends_with(']') {
+        return None;
+    }
+    let what = if key.starts_with("address") { "the address" } else { "the value" };
+    Some(format!("`{key}`: put {what} in quotes"))
+}
+
+/// Decodes the bytes of a TOML file. `file` names it in messages.
+///
+/// # Errors
+/// Bytes in a legacy encoding appear outside a comment. Guessing the encoding could silently change
+/// the text that a check expects.
+pub fn decode_file(file: &str, bytes: Vec<u8>, wanted: Format) -> Result<String, Problems> {
+    let Text { content, is_lossy } = decode(bytes);
+    let Some(at) = is_lossy.then(|| first_undecoded(&content)).flatten() else { return Ok(content) };
+    let own = (at, "this line has bytes that are not UTF-8 outside of a comment: save the file as UTF-8".to_owned());
+    let (at, message) = other_format(file, &content, wanted).unwrap_or(own);
+    Err(Problems::one(file, &content, at, message))
+}
+
+fn first_undecoded(text: &str) -> Option<usize> {
+    Source::new(text).lex().filter(|token| token.kind() != TokenKind::Comment).find_map(|token| {
+        let at = token.span().start();
+        text[at..token.span().end()].find(char::REPLACEMENT_CHARACTER).map(|offset| at + offset)
+    })
+}

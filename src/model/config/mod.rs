@@ -1,0 +1,22 @@
+//! Parsers for `agent.toml` and the cluster file. They are strict, and report all errors at once
+//! with line and column.
+
+mod name_args;
+pub mod mysql_port;
+pub mod agent;
+pub mod agent_file;
+pub mod cluster;
+mod document;
+mod excerpt;
+pub mod io;
+mod keepalived;
+pub mod problem;
+pub mod value;
+
+pub use agent::{AgentConfig, ScriptsConfig};
+pub use document::{closest, decode_file};
+pub use io::{LoadError, load_agent, parse_agent};
+pub use problem::{Problem, Problems};
+
+#[cfg(test)]
+mod tests;

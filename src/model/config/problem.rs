@@ -1,0 +1,165 @@
+//! Collects and renders configuration errors with their positions, in file order.
+
+use super::excerpt::excerpt;
+use lvs_base::text::characters::visible;
+use std::{cell::OnceCell, fmt};
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Problem {
+    /// Starts at 1.
+    pub line: usize,
+    /// In characters, starting at 1.
+    pub column: usize,
+    /// The fault and its remedy.
+    pub message: String,
+    /// The source line above a line with a caret, without credentials. Empty if there is none.
+    pub excerpt: String,
+}
+
+/// All problems in one file. Never empty.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Problems {
+    /// The file's name as the user gave it.
+    pub file: String,
+    /// In file order.
+    pub list: Vec<Problem>,
+}
+
+/// Maximum problems shown. Beyond that, most share one cause.
+const SHOWN: usize = 100;
+/// Reading stops at this many problems.
+const MAX_PROBLEMS: usize = 1000;
+
+impl Problems {
+    /// A single problem at the byte `at` of `text`.
+    pub(super) fn one(file: &str, text: &str, at: usize, message: impl Into<String>) -> Self {
+        let mut findings = ProblemCollector::new(file, text);
+        findings.add(at, message);
+        findings.into_problems()
+    }
+
+    /// The summary line printed before the problems.
+    pub fn headline(&self) -> String {
+        match self.list.len() {
+            1 => format!("{} has 1 problem", self.file),
+            count @ ..MAX_PROBLEMS => format!("{} has {count} problems", self.file),
+            count => format!("{} has at least {count} problems", self.file),
+        }
+    }
+
+    /// One `file:line:column: message` line per problem, and a count of any that were omitted.
+    pub fn lines(&self) -> Vec<String> {
+        let place = |p: &Problem| format!("{}:{}:{}: {}", self.file, p.line, p.column, p.message);
+        let mut lines: Vec<String> = self.list.iter().take(SHOWN).map(place).collect();
+        if self.list.len() > SHOWN {
+            lines.push(format!("{}: … and {} more problems", self.file, self.list.len() - SHOWN));
+        }
+        lines
+    }
+
+    /// Like [`Self::lines`], with each problem's excerpt below its message.
+    pub fn details(&self) -> Vec<String> {
+        let mut details = self.lines();
+        for (detail, problem) in details.iter_mut().zip(&self.list).filter(|(_, problem)| !problem.excerpt.is_empty()) {
+            *detail = format!("{detail}\n{}", problem.excerpt);
+        }
+        details
+    }
+}
+
+impl fmt::Display for Problems {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.lines().join("\n"))
+    }
+}
+
+impl std::error::Error for Problems {}
+
+/// The distance between the entries of the line index, which is sparse so that a file of empty
+/// lines does not take eight times its size.
+const BLOCK_BYTES: usize = 256;
+
+/// Bounds the memory for the values of one file. Address ranges and inherited checks can make them
+/// far larger than the text. A file with the most services and servers uses about half.
+const VALUE_BUDGET_BYTES: usize = 512 << 20;
+
+/// Collects problems by byte offset while a file is read, and decides when reading stops.
+pub(super) struct ProblemCollector<'s> {
+    file: &'s str,
+    text: &'s str,
+    /// The line in which each block begins.
+    block_lines: OnceCell<Vec<usize>>,
+    found: Vec<(usize, String)>,
+    spent_bytes: usize,
+}
+
+impl<'s> ProblemCollector<'s> {
+    pub(super) fn new(file: &'s str, text: &'s str) -> Self {
+        Self { file, text, block_lines: OnceCell::new(), found: Vec::new(), spent_bytes: 0 }
+    }
+
+    pub(super) fn add(&mut self, at: usize, message: impl Into<String>) {
+        if !self.has_stopped() {
+            self.found.push((at, message.into()));
+        }
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.found.len()
+    }
+
+    /// Whether there are too many problems or values to go on. At least one problem is recorded then.
+    pub(super) fn has_stopped(&self) -> bool {
+        self.found.len() >= MAX_PROBLEMS || self.spent_bytes > VALUE_BUDGET_BYTES
+    }
+
+    /// Accounts for the memory of the value at `at`.
+    pub(super) fn spend(&mut self, at: usize, bytes: usize) {
+        if self.spent_bytes + bytes > VALUE_BUDGET_BYTES {
+            let limit = VALUE_BUDGET_BYTES >> 20;
+            let remedy = "use fewer address ranges and fewer per-server checks";
+            self.add(at, format!("the configuration up to here expands beyond the limit of {limit} MiB: {remedy}"));
+        }
+        self.spent_bytes += bytes;
+    }
+
+    /// The 1-based line of byte offset `at`.
+    pub(super) fn line_of(&self, at: usize) -> usize {
+        let (bytes, at) = (self.text.as_bytes(), at.min(self.text.len()));
+        let newlines = |bytes: &[u8]| bytes.iter().filter(|byte| **byte == b'\n').count();
+        let block_lines = self.block_lines.get_or_init(|| {
+            let ends = bytes.chunks(BLOCK_BYTES).scan(1, |line, block| {
+                *line += newlines(block);
+                Some(*line)
+            });
+            std::iter::once(1).chain(ends).collect()
+        });
+        block_lines[at / BLOCK_BYTES] + newlines(&bytes[at - at % BLOCK_BYTES..at])
+    }
+
+    /// The 1-based line and column of byte offset `at`.
+    pub(super) fn place(&self, at: usize) -> (usize, usize) {
+        let before = &self.text[..self.text.floor_char_boundary(at)];
+        let start = before.rfind('\n').map_or(0, |end| end + 1);
+        (self.line_of(at), before[start..].chars().count() + 1)
+    }
+
+    /// Returns `value`, which may only be missing if there are problems.
+    pub(super) fn finish<T>(self, value: Option<T>) -> Result<T, Problems> {
+        if self.found.is_empty() {
+            return Ok(value.expect("a missing value is always reported as a problem"));
+        }
+        Err(self.into_problems())
+    }
+
+    fn into_problems(mut self) -> Problems {
+        self.found.sort();
+        self.found.dedup();
+        let problem = |(number, (at, message)): (usize, &(usize, String))| {
+            let (line, column) = self.place(*at);
+            let excerpt = if number < SHOWN { excerpt(self.text, *at) } else { String::new() };
+            Problem { line, column, message: visible(message).into_owned(), excerpt }
+        };
+        Problems { file: self.file.to_owned(), list: self.found.iter().enumerate().map(problem).collect() }
+    }
+}

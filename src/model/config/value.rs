@@ -1,0 +1,224 @@
+//! Decoders for values used in both configuration files: addresses, names and durations.
+
+use super::{
+    document::{Decoded, clip},
+    problem::ProblemCollector,
+};
+use crate::{BadName, DurationText, NodeName, Role, ZoneName, check::process::MAX_PROCESS_NAME_BYTES, host_prefix};
+use std::{
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    ops::RangeInclusive,
+    str::FromStr,
+    time::Duration,
+};
+
+/// The default gossip and Raft port. The guard listens on the next one.
+pub const DEFAULT_PORT: u16 = 7400;
+
+/// Parses a node address: `10.0.0.11`, `10.0.0.11:7400`, `2001:db8::11` or `[2001:db8::11]:7400`.
+/// Host names are not resolved, because a cluster must start without DNS.
+///
+/// # Errors
+/// A description of the problem.
+pub fn node_address(text: &str) -> Result<SocketAddr, String> {
+    if let Some((address, _)) = text.split_once('%')
+        && address.trim_start_matches('[').parse::<Ipv6Addr>().is_ok()
+    {
+        return Err(of_one_link(&clip(text)));
+    }
+    let in_brackets = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+    let address = match text.parse::<SocketAddr>() {
+        Ok(address) => address,
+        Err(_) => {
+            let ip = in_brackets.map_or_else(|| text.parse::<IpAddr>(), |ip| ip.parse::<Ipv6Addr>().map(IpAddr::V6));
+            SocketAddr::new(ip.map_err(|_| not_an_address(text))?, DEFAULT_PORT)
+        }
+    };
+    let ip = address.ip();
+    if ip.is_unspecified() || ip.is_multicast() || ip == IpAddr::V4(Ipv4Addr::BROADCAST) {
+        return Err(format!("{ip} is not a unicast address"));
+    }
+    if let IpAddr::V6(six) = ip {
+        if six.is_unicast_link_local() {
+            return Err(of_one_link(&ip.to_string()));
+        }
+        if let Some(four) = six.to_ipv4_mapped() {
+            return Err(format!("{ip} is an IPv4-mapped address: write {four}"));
+        }
+    }
+    match address.port() {
+        0 | u16::MAX => {
+            Err(format!("port {} cannot be used: use 1 to 65534 (the guard listens on the next one)", address.port()))
+        }
+        _ => Ok(address),
+    }
+}
+
+/// Parses an address with a port, such as `10.0.0.11:7443` or `0.0.0.0:7443`.
+///
+/// # Errors
+/// A description of the problem.
+pub fn socket_address(text: &str) -> Result<SocketAddr, String> {
+    text.parse().map_err(|_| format!("`{}` is not an address with a port: write one like 10.0.0.11:7443", clip(text)))
+}
+
+fn of_one_link(address: &str) -> String {
+    format!("{address} is link-local: use a global or unique local address (fd00::/8)")
+}
+
+fn not_an_address(text: &str) -> String {
+    format!("`{}` is not an address: write one like 10.0.0.11 or 10.0.0.11:7400 (host names are not looked up)", clip(text))
+}
+
+/// Validates an interface name like Linux's `dev_valid_name` (`net/core/dev.c`).
+///
+/// # Errors
+/// A description of the problem.
+pub fn interface(text: &str) -> Result<String, String> {
+    let legal = |c: char| c.is_ascii_graphic() && !matches!(c, '/' | ':');
+    if text.is_empty() || text.len() > 15 || matches!(text, "." | "..") || !text.chars().all(legal) {
+        return Err(format!("`{}` is not an interface name: use 1 to 15 characters without spaces, `/` and `:`", clip(text)));
+    }
+    if text == "lo" {
+        return Err("VIPs go on the directors' network interface, not on `lo` (real servers use `lo` automatically)".to_owned());
+    }
+    Ok(text.to_owned())
+}
+
+/// Parses a name in any case and folds it to lower case.
+///
+/// # Errors
+/// The text is not a valid name.
+pub fn lower_case_name<N: FromStr<Err = BadName>>(text: &str) -> Result<N, String> {
+    text.to_ascii_lowercase().parse().map_err(|_| BadName::new(text).to_string())
+}
+
+/// Node names are case-insensitive, like host names.
+pub(super) fn node_name(text: &str) -> Decoded<NodeName> {
+    lower_case_name(text)
+}
+
+/// Parses a zone. Zones are only compared with each other, so `Rack A1` can become `rack-a1`.
+///
+/// # Errors
+/// The text is not a valid name, even with spaces replaced.
+pub fn zone(text: &str) -> Result<ZoneName, String> {
+    lower_case_name(&text.split_ascii_whitespace().collect::<Vec<_>>().join("-"))
+}
+
+/// Parses a role in any case. `real_server` and `realserver` are accepted too.
+///
+/// # Errors
+/// The text is not a role.
+pub fn role(text: &str) -> Result<Role, String> {
+    let letters = |text: &str| text.replace(['-', '_', ' '], "").to_ascii_lowercase();
+    Role::ALL.into_iter().find(|role| letters(&role.to_string()) == letters(text)).map_or_else(|| clip(text).parse(), Ok)
+}
+
+/// Parses an IP address, optionally in brackets or with a host prefix length.
+///
+/// # Errors
+/// A description of the problem.
+pub fn ip_address(text: &str) -> Result<IpAddr, String> {
+    let (address, length) = text.split_once('/').map_or((text, None), |(address, length)| (address, Some(length)));
+    let bare = address.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(address);
+    match bare.parse::<IpAddr>() {
+        Ok(ip) if length.is_none_or(|length| length.parse() == Ok(host_prefix(&ip))) => Ok(ip),
+        Ok(_) => Err(format!("`{}`: omit the prefix length: this must be a host address, not a network", clip(text))),
+        Err(_) if text.parse::<SocketAddr>().is_ok() => Err(format!("`{}`: put the port in `port`", clip(text))),
+        Err(_) => Err(format!("`{}` is not an address like 10.0.0.100 or 2001:db8::100", clip(text))),
+    }
+}
+
+/// Parses a routable unicast address.
+///
+/// A VIP with a prefix length is rejected: its connected route would come and go with the VIP, and
+/// removing it could remove other addresses of that network (`promote_secondaries`).
+pub(super) fn host_address(text: &str) -> Decoded<IpAddr> {
+    let ip = ip_address(text)?;
+    let is_odd = match ip {
+        IpAddr::V4(ip) => ip.is_broadcast() || ip.octets()[0] == 0,
+        IpAddr::V6(ip) => ip.is_unicast_link_local() || ip.to_ipv4_mapped().is_some(),
+    };
+    if is_odd || ip.is_unspecified() || ip.is_multicast() || ip.is_loopback() {
+        return Err(format!("{ip} is not a routable unicast address"));
+    }
+    Ok(ip)
+}
+
+/// Maximum addresses in a leased VIP group, since a lease request is one datagram.
+pub const MAX_ADDRESSES: usize = 64;
+/// Maximum addresses in a VRRP group, and therefore in a range.
+pub const MAX_VRRP_ADDRESSES: usize = 256;
+
+/// Parses an address, or a range like `10.0.0.100-10.0.0.120` or `2001:db8::100-2001:db8::110`.
+pub(super) fn host_addresses(text: &str) -> Decoded<Vec<IpAddr>> {
+    let Some((first, last)) = text.split_once('-') else { return Ok(vec![host_address(text)?]) };
+    // Take one extra to detect overflow. Reserved blocks are larger than the limit, so valid ends
+    // imply a valid range.
+    let all: Vec<IpAddr> = match (host_address(first.trim())?, host_address(last.trim())?) {
+        (IpAddr::V4(first), IpAddr::V4(last)) => {
+            (first.to_bits()..=last.to_bits()).take(MAX_VRRP_ADDRESSES + 1).map(|bits| Ipv4Addr::from_bits(bits).into()).collect()
+        }
+        (IpAddr::V6(first), IpAddr::V6(last)) => {
+            (first.to_bits()..=last.to_bits()).take(MAX_VRRP_ADDRESSES + 1).map(|bits| Ipv6Addr::from_bits(bits).into()).collect()
+        }
+        _ => Vec::new(),
+    };
+    match all.len() {
+        0 => Err(format!("`{}` is not a range: write two addresses of one family, lowest first", clip(text))),
+        1..=MAX_VRRP_ADDRESSES => Ok(all),
+        _ => Err(format!(
+            "`{}` has too many addresses: a VIP group has at most {MAX_ADDRESSES}, or {MAX_VRRP_ADDRESSES} with [vip.vrrp]",
+            clip(text)
+        )),
+    }
+}
+
+/// Charges an expanded range to the memory budget.
+pub(super) fn spend_range(at: usize, addresses: &[IpAddr], findings: &mut ProblemCollector<'_>) {
+    const ADDRESS_BYTES: usize = 128;
+    findings.spend(at, addresses.len() * ADDRESS_BYTES);
+}
+
+/// Parses an address or range with an optional interface, in `ip address` syntax: `10.1.0.1 dev
+/// eth1`.
+pub(super) fn placed_addresses(text: &str) -> Decoded<(Vec<IpAddr>, Option<String>)> {
+    match text.split_once(" dev ") {
+        Some((addresses, on)) => Ok((host_addresses(addresses.trim())?, Some(interface(on.trim())?))),
+        None => Ok((host_addresses(text)?, None)),
+    }
+}
+
+/// Parses a process name as the kernel stores it.
+pub(super) fn process_name(text: &str) -> Decoded<String> {
+    let legal = |c: char| !c.is_control() && c != '/';
+    if !text.is_empty() && text.len() <= MAX_PROCESS_NAME_BYTES && text.chars().all(legal) {
+        return Ok(text.to_owned());
+    }
+    let shown = text.escape_debug().to_string();
+    Err(format!(
+        "`{}` is not a process name: write it as `ps -e` shows it, at most {MAX_PROCESS_NAME_BYTES} bytes, or use `pidfile`",
+        clip(&shown)
+    ))
+}
+
+pub(super) fn duration(range: RangeInclusive<Duration>) -> impl Fn(&str) -> Decoded<Duration> {
+    move |text| {
+        let DurationText(duration) = clip(text).parse()?;
+        if range.contains(&duration) {
+            return Ok(duration);
+        }
+        let (low, high) = (DurationText(*range.start()), DurationText(*range.end()));
+        Err(format!("{} is out of range: use {low} to {high}", DurationText(duration)))
+    }
+}
+
+/// Quotes `text` as a TOML string.
+pub(super) fn quoted(text: &str) -> String {
+    // Fast path for large exports.
+    if text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.:".contains(&byte)) {
+        return ["\"", text, "\""].concat();
+    }
+    toml::Value::String(text.to_owned()).to_string()
+}

@@ -1,0 +1,145 @@
+//! The fields and variants that each compatibility level added, and serde adapters that honour
+//! them.
+//!
+//! bincode writes fields by position, so an older build cannot skip a field that it does not know.
+//! The adapters look up each field and variant in `ADDITIONS`:
+//!
+//! | | below its level | from its level on |
+//! |---|---|---|
+//! | field with its default | no bytes | `false` |
+//! | field with another value | refused | `true`, then the value |
+//! | variant | refused | as any other |
+//!
+//! A value encoded at some level therefore has exactly the bytes that the release of that level
+//! writes. CONTRIBUTING.md describes how to add a key.
+
+#[cfg(any(test, feature = "testing"))]
+pub mod layout;
+mod read;
+mod write;
+
+use crate::{Level, name::WITH_CAPITALS};
+use std::cell::Cell;
+
+pub(super) use read::Reader;
+pub(super) use write::Writer;
+
+/// Every field and variant that level 1 lacks. Released lines never change.
+///
+/// A field needs `#[serde(default, skip_serializing_if = "is_default")]`; a variant goes at the end
+/// of its enum. A field of a struct variant belongs to the type `"Enum::Variant"`. The inside of a
+/// new type needs no lines.
+const ADDITIONS: &[Addition] = &[
+    added(2, &["ClusterState"], "level", "a level above 1"),
+    added(2, &["Command"], "RaiseLevel", "a level above 1"),
+    added(2, &["Command"], "ServerExpired", "[nodes] remove_servers_after"),
+    added(2, &["RuleSet", "RulesEdit"], "remove_servers_after", "[nodes] remove_servers_after"),
+    added(3, &["ClusterState"], "removed_servers", "overrides of removed servers"),
+    added(3, &["Service"], "no_vip_probe", "[[service]] vip_probe"),
+    added(3, &["Check"], "outlasts_interval", "[service.check] timeout or retry above interval"),
+    added(3, &["ProbeSource"], "proxy_protocol", "[service.check] proxy_protocol"),
+    added(3, &["TlsCheck"], "any_name", "[service.check] verify_name"),
+    added(3, &["HttpRequest"], "follow_redirects", "[service.check] follow_redirects"),
+    added(3, &["HttpRequest"], "header_files", "[service.check] headers from files"),
+    added(3, &["HttpRequest"], "send_file", "[service.check] send from a file"),
+    added(3, &["Step"], "SendFile", "[service.check] send from a file"),
+    added(3, &["CheckKind::Script"], "arg_files", "[service.check] args from files"),
+];
+
+/// Older builds cannot decode a name with capital letters, wherever it occurs.
+const CAPITALS: Addition = added(3, &[], WITH_CAPITALS, "a name with capital letters");
+
+/// A field or variant that older builds do not know.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Addition {
+    /// The first level that has it.
+    pub level: Level,
+    /// Serde names of the types that contain it.
+    types: &'static [&'static str],
+    /// Its serde name.
+    name: &'static str,
+    /// Its user-facing name, usually a key of the cluster file.
+    pub key: &'static str,
+}
+
+const fn added(level: u16, types: &'static [&'static str], name: &'static str, key: &'static str) -> Addition {
+    Addition { level: Level(level), types, name, key }
+}
+
+/// A struct, an enum, or a struct variant of an enum.
+#[derive(Clone, Copy, Debug)]
+struct Container {
+    name: &'static str,
+    variant: Option<&'static str>,
+}
+
+impl Container {
+    fn of(name: &'static str) -> Self {
+        Self { name, variant: None }
+    }
+
+    fn is(self, text: &str) -> bool {
+        match self.variant {
+            None => text == self.name,
+            Some(variant) => text.split_once("::") == Some((self.name, variant)),
+        }
+    }
+}
+
+/// The state of one encoding or decoding.
+pub(super) struct Schema {
+    pub(super) level: Level,
+    additions: &'static [Addition],
+    allows_capitals: bool,
+    /// Set when a value is refused, since serde's errors carry only text.
+    refused: Cell<Option<Addition>>,
+}
+
+impl Schema {
+    pub(super) fn at(level: Level) -> Self {
+        Self { level, additions: ADDITIONS, allows_capitals: level >= CAPITALS.level, refused: Cell::new(None) }
+    }
+
+    /// The schema for messages, which use the layout of level 1. Capitals are allowed because names
+    /// come from the replicated state, which contains capitals only once every node can decode
+    /// them.
+    pub(super) fn of_messages() -> Self {
+        Self { allows_capitals: true, ..Self::at(Level::FIRST) }
+    }
+
+    /// The addition for which a value was refused, if that was the reason.
+    pub(super) fn refused(&self) -> Option<Addition> {
+        self.refused.get()
+    }
+
+    fn find(&self, container: Container, name: &str) -> Option<Addition> {
+        self.additions.iter().find(|added| added.name == name && added.types.iter().any(|text| container.is(text))).copied()
+    }
+
+    /// Checks that a field or variant may be used at this level. Returns true if it is an addition.
+    fn allow(&self, container: Container, name: &str) -> Result<bool, String> {
+        match self.find(container, name) {
+            Some(added) if added.level > self.level => Err(self.refuse(added)),
+            added => Ok(added.is_some()),
+        }
+    }
+
+    /// Checks that a newtype struct with this serde name may be written.
+    fn allow_newtype(&self, name: &str) -> Result<(), String> {
+        if self.allows_capitals || name != CAPITALS.name { Ok(()) } else { Err(self.refuse(CAPITALS)) }
+    }
+
+    fn refuse(&self, added: Addition) -> String {
+        self.refused.set(Some(added));
+        format!("{} needs level {}", added.key, added.level)
+    }
+
+    /// Records the fields or variants of the type being decoded, for the layout test.
+    fn note(&self, _container: Container, _names: &'static [&'static str]) {
+        #[cfg(any(test, feature = "testing"))]
+        layout::note(_container, _names);
+    }
+}
+
+#[cfg(test)]
+mod tests;

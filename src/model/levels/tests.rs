@@ -1,0 +1,142 @@
+//! Tests of the adapters, using an old and a new version of the same types.
+
+use super::*;
+use crate::{config::cluster, codec::{self, CodecError}, ServerSelector, VipName, level::is_default};
+use proptest::prelude::*;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+mod old {
+    use super::*;
+
+    #[derive(PartialEq, Debug, Serialize, Deserialize)]
+    pub struct Pool {
+        pub port: u16,
+        pub modes: BTreeMap<String, Option<Mode>>,
+    }
+
+    #[derive(PartialEq, Debug, Serialize, Deserialize)]
+    pub enum Mode {
+        Direct,
+        Tunnel { port: u16 },
+    }
+}
+
+#[derive(PartialEq, Debug, Serialize, Deserialize)]
+struct Pool {
+    port: u16,
+    #[serde(default, skip_serializing_if = "is_default")]
+    timeout: u32,
+    modes: BTreeMap<String, Option<Mode>>,
+}
+
+#[derive(PartialEq, Debug, Serialize, Deserialize)]
+enum Mode {
+    Direct,
+    Tunnel {
+        #[serde(default, skip_serializing_if = "is_default")]
+        checksum: bool,
+        port: u16,
+    },
+    Anycast,
+}
+
+const ADDED: &[Addition] = &[
+    added(2, &["Pool"], "timeout", "timeout"),
+    added(2, &["Mode"], "Anycast", "anycast"),
+    added(3, &["Mode::Tunnel"], "checksum", "checksum"),
+];
+
+fn schema(level: u16) -> Schema {
+    Schema { additions: ADDED, ..Schema::at(Level(level)) }
+}
+
+fn encode(pool: &Pool, level: u16) -> Result<Vec<u8>, &'static str> {
+    let schema = schema(level);
+    bincode::serde::encode_to_vec(Writer(pool, &schema), bincode::config::standard()).map_err(|_| schema.refused().unwrap().key)
+}
+
+fn decode(bytes: &[u8], level: u16) -> Option<Pool> {
+    let schema = schema(level);
+    let seed = Reader(std::marker::PhantomData, &schema);
+    let (pool, used) = bincode::serde::seed_decode_from_slice(seed, bytes, bincode::config::standard()).ok()?;
+    (used == bytes.len()).then_some(pool)
+}
+
+fn pool(timeout: u32, mode: Mode) -> Pool {
+    Pool { port: 80, timeout, modes: BTreeMap::from([("a".to_owned(), Some(mode))]) }
+}
+
+proptest! {
+    #[test]
+    fn level_1_has_the_bytes_of_the_old_types(port: u16) {
+        let old = old::Pool { port: 80, modes: BTreeMap::from([("a".to_owned(), Some(old::Mode::Tunnel { port }))]) };
+        let bytes = bincode::serde::encode_to_vec(&old, bincode::config::standard()).unwrap();
+        let new = pool(0, Mode::Tunnel { checksum: false, port });
+        prop_assert_eq!(&encode(&new, 1).unwrap(), &bytes);
+        prop_assert_eq!(decode(&bytes, 1), Some(new));
+    }
+
+    #[test]
+    fn a_value_round_trips_from_its_level_on(timeout in 0_u32..3, checksum: bool, level in 1_u16..=4) {
+        let value = pool(timeout, Mode::Tunnel { checksum, port: 7 });
+        match encode(&value, level) {
+            Ok(bytes) => prop_assert_eq!(decode(&bytes, level), Some(value)),
+            Err("timeout") => prop_assert!(timeout > 0 && level < 2),
+            Err(key) => prop_assert!(key == "checksum" && checksum && level < 3),
+        }
+    }
+}
+
+#[test]
+fn a_newer_variant_is_refused_both_ways() {
+    let anycast = pool(0, Mode::Anycast);
+    assert_eq!(encode(&anycast, 1), Err("anycast"));
+    assert_eq!(decode(&encode(&anycast, 2).unwrap(), 2), Some(anycast));
+    let mut bytes = encode(&pool(0, Mode::Direct), 1).unwrap();
+    *bytes.last_mut().unwrap() = 2;
+    assert_eq!(decode(&bytes, 1), None);
+}
+
+#[test]
+fn capitals_in_names_need_level_3() {
+    let name: VipName = "VI_1".parse().unwrap();
+    let refused = codec::encode_at(&name, Level(2), 100).unwrap_err().to_string();
+    assert_eq!(refused, "`a name with capital letters` needs cluster level 3, and the cluster is at level 2");
+    let plain = codec::encode(&"VI_1", 100).unwrap();
+    assert_eq!(codec::encode_at(&name, Level(3), 100).unwrap(), plain);
+    assert_eq!(codec::encode(&name, 100).unwrap(), plain, "leases name their group");
+    let passes = |text: &str| codec::encode_at(&text.parse::<ServerSelector>().unwrap(), Level(2), 100).is_ok();
+    assert_eq!(["http/r1", "2001:DB8::1", "HTTP/r1", "R1"].map(passes), [true, true, false, false]);
+}
+
+#[test]
+fn an_optional_field_without_a_level_is_an_error() {
+    assert!(matches!(codec::encode(&pool(0, Mode::Direct), 100), Err(CodecError::Encode(_))));
+}
+
+#[test]
+fn every_addition_has_a_supported_level_above_the_first() {
+    assert!(ADDITIONS.iter().all(|added| added.level > Level::FIRST && added.level.is_supported()));
+}
+
+#[test]
+fn new_keys_of_checks_need_level_3() {
+    for keys in [
+        "type = 'tcp', timeout = '5s'",
+        "type = 'tcp', retry = '3s'",
+        "type = 'tcp', proxy_protocol = 2",
+        "type = 'tcp', steps = [{ send = { file = 'a' } }]",
+        "type = 'tcp', tls = true, ca = '/a', verify_name = false",
+        "type = 'http', follow_redirects = true",
+        "type = 'http', headers = { cookie = { file = 'a' } }",
+        "type = 'http', method = 'PUT', send = { file = 'a' }",
+        "type = 'script', script = 'a', args = ['-p', { file = 'a' }]",
+    ] {
+        let vip = "vip = [{ name = 'v', interface = 'eth0', addresses = ['10.0.0.100'] }]";
+        let text = format!("{vip}\nservice = [{{ name = 's', vip = 'v', port = 80, check = {{ {keys} }} }}]");
+        let rules = cluster::parse("c.toml", &text).unwrap();
+        assert_eq!(cluster::parse("c.toml", &cluster::to_toml(&rules)).unwrap(), rules);
+        assert_eq!([2, 3].map(|level| codec::encode_at(&rules, Level(level), 1 << 20).is_ok()), [false, true], "{keys}");
+    }
+}

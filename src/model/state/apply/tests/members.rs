@@ -1,0 +1,216 @@
+//! Admission and removal of members.
+
+use super::*;
+use crate::{TokenId, state::{SecurityRefusal, fixture::foreign_cluster, security::{Token, TokenUse}}};
+
+const TOKEN: TokenId = TokenId([1; 8]);
+
+fn removed(node: &str) -> Command {
+    Command::NodeRemoved(name(node))
+}
+
+fn allowed(node: &str) -> Command {
+    Command::Security(SecurityChange::NodeAllowed(name(node)))
+}
+
+fn given(node: &str, role: Role) -> Command {
+    Command::NodeRoles { name: name(node), roles: Roles::new([role]).unwrap() }
+}
+
+/// [`cluster`] with a token for nodes with these roles.
+fn with_token(roles: &[Role]) -> ClusterState {
+    let mut state = cluster();
+    let token = Token {
+        key: PublicKey([9; 32]),
+        roles: Roles::new(roles.iter().copied()).unwrap(),
+        uses_left: 1,
+        expires_unix_s: 100,
+        made_by: name("d1"),
+        authority: crate::Fingerprint([1; 32]),
+    };
+    let made = SecurityChange::TokenMade { id: TOKEN, token, at_unix_s: 50 };
+    state.apply(&Command::Security(made)).unwrap();
+    state
+}
+
+/// Joins with that token and the key `number`.
+fn by_token(node: &str, number: u8, role: Role) -> Command {
+    let token = Some(TokenUse { id: TOKEN, at_unix_s: 60 });
+    Command::NodeJoined(Joining { token, ..joining(node, number, role) })
+}
+
+#[test]
+fn removed_node_is_barred_with_external_ca() {
+    let mut state = foreign_cluster();
+    assert_eq!(state.apply(&removed("r1")), Ok(Some(NodeId(3))));
+    assert!(!state.nodes.contains_key(&name("r1")));
+    let back = joined("r1", 21, Role::RealServer);
+    is_refused(&mut state, &back, &CommandRefusal::Barred(name("r1")));
+    let words = CommandRefusal::Barred(name("r1")).to_string();
+    assert!(words.contains("was removed") && words.contains("`lvs-agent node allow r1`"), "{words}");
+    assert_eq!(state.apply(&allowed("r1")), Ok(None));
+    assert_eq!(state.apply(&back), Ok(Some(NodeId(5))));
+    is_refused(&mut state, &allowed("r1"), &SecurityRefusal::NotBarred(name("r1")).into());
+}
+
+#[test]
+fn node_that_left_may_rejoin_unless_removed() {
+    let mut state = foreign_cluster();
+    state.apply(&left("r1")).unwrap();
+    assert!(state.apply(&joined("r1", 21, Role::RealServer)).is_ok());
+    state.apply(&left("r1")).unwrap();
+    // A compromised node cannot evade the bar by leaving first.
+    assert_eq!(state.apply(&removed("r1")), Ok(None));
+    assert_eq!(state.apply(&removed("r1")), Ok(None), "a retry is idempotent");
+    is_refused(&mut state, &joined("r1", 21, Role::RealServer), &CommandRefusal::Barred(name("r1")));
+}
+
+#[test]
+fn built_in_ca_bars_no_names() {
+    let mut state = cluster();
+    assert_eq!(state.apply(&removed("r1")), Ok(Some(NodeId(3))));
+    assert!(state.security.keyring.stale);
+    assert_eq!(state.security.barred.names().next(), None);
+    is_refused(&mut state, &removed("r1"), &CommandRefusal::NoSuchNode(name("r1")));
+    is_refused(&mut state, &allowed("r1"), &SecurityRefusal::NeedsToken(name("r1")).into());
+    assert!(state.apply(&joined("r1", 21, Role::RealServer)).is_ok());
+}
+
+#[test]
+fn full_bar_list_refuses_removals() {
+    let mut state = foreign_cluster();
+    for n in 0..crate::state::MAX_BARRED {
+        state.apply(&removed(&format!("n{n}"))).unwrap();
+    }
+    let full = SecurityRefusal::TooManyBarred(4096);
+    is_refused(&mut state, &removed("r1"), &full.clone().into());
+    assert!(full.to_string().contains("`lvs-agent node allow NAME`"), "{full}");
+    assert!(state.nodes.contains_key(&name("r1")));
+    state.apply(&removed("n7")).unwrap();
+    state.apply(&allowed("n7")).unwrap();
+    state.apply(&removed("r1")).unwrap();
+}
+
+#[test]
+fn address_conflict_ignores_the_port() {
+    let mut state = cluster();
+    let at = |addr: &str, node: &str| {
+        let addr: SocketAddr = addr.parse().unwrap();
+        Command::NodeJoined(Joining { addr, ..joining(node, 99, Role::RealServer) })
+    };
+    let taken = |addr: &str| CommandRefusal::AddressTaken { addr: addr.to_owned(), owner: name("r2") };
+    // Applies to new and existing names, and to IPv4-mapped addresses.
+    for addr in ["192.0.2.22:1", "[::ffff:192.0.2.22]:7420"] {
+        is_refused(&mut state, &at(addr, "a"), &taken(addr));
+        is_refused(&mut state, &keeping_its_number(at(addr, "r1")), &taken(addr));
+    }
+    let vip = CommandRefusal::VipIsNode { address: host(100), node: name("a") };
+    is_refused(&mut state, &at("[::ffff:192.0.2.100]:7420", "a"), &vip);
+    // Tests run several agents on loopback.
+    assert!(state.apply(&at("127.0.0.1:7420", "a")).is_ok());
+    assert!(state.apply(&at("127.0.0.1:7430", "b")).is_ok());
+    let taken = CommandRefusal::AddressTaken { addr: "127.0.0.1:7430".to_owned(), owner: name("b") };
+    is_refused(&mut state, &at("127.0.0.1:7430", "c"), &taken);
+}
+
+#[test]
+fn members_share_one_address_family() {
+    let mut state = cluster();
+    let six: SocketAddr = "[2001:db8::31]:7420".parse().unwrap();
+    let at_six = |node: &str| Command::NodeJoined(Joining { addr: six, ..joining(node, 31, Role::Director) });
+    let other = |owner: &str, number| CommandRefusal::OtherFamily { address: six.ip(), other: host(number), owner: name(owner) };
+    is_refused(&mut state, &at_six("d3"), &other("d1", 11));
+    is_refused(&mut state, &keeping_its_number(at_six("d1")), &other("d2", 12));
+    // A lone member may change family; later members must match it.
+    let mut alone = ClusterState::default();
+    alone.apply(&joined("d1", 11, Role::Director)).unwrap();
+    assert!(alone.apply(&at_six("d1")).is_ok());
+    let four = CommandRefusal::OtherFamily { address: host(12), other: six.ip(), owner: name("d1") };
+    is_refused(&mut alone, &joined("d2", 12, Role::Director), &four);
+}
+
+#[test]
+fn replacing_a_member_needs_a_token_for_its_roles() {
+    let (director, real) = (Role::Director, Role::RealServer);
+    let refusal = |has: &str, node: &str| CommandRefusal::Replaces { name: name(node), has: has.to_owned() };
+    let mut state = with_token(&[real]);
+    is_refused(&mut state, &by_token("d1", 91, real), &refusal("director", "d1"));
+    let words = refusal("director", "d1").to_string();
+    assert!(words.contains("`lvs-agent token create --roles director`"), "{words}");
+    assert!(state.apply(&by_token("r1", 91, real)).is_ok(), "a reinstalled real server");
+
+    let mut state = with_token(&[director, real]);
+    assert!(state.apply(&by_token("d1", 91, real)).is_ok(), "d2 directs");
+    // Neither the same key nor a new name replaces a member.
+    let mut state = with_token(&[real]);
+    assert!(state.apply(&by_token("d1", 11, real)).is_ok());
+    let mut state = with_token(&[real]);
+    assert!(state.apply(&by_token("r9", 99, real)).is_ok());
+}
+
+#[test]
+fn only_a_replaced_node_key_stales_the_gossip_key() {
+    let mut state = cluster();
+    state.apply(&joined("r1", 21, Role::RealServer)).unwrap();
+    state.apply(&joined("r9", 99, Role::RealServer)).unwrap();
+    assert!(!state.security.keyring.stale, "rejoining with the same key, or joining, is no departure");
+    let Joining { addr, .. } = joining("r1", 21, Role::RealServer);
+    state.apply(&Command::NodeJoined(Joining { addr, ..joining("r1", 91, Role::RealServer) })).unwrap();
+    assert!(state.security.keyring.stale);
+}
+
+#[test]
+fn only_director_cannot_leave_or_change_role() {
+    let (director, real) = (Role::Director, Role::RealServer);
+    let mut state = cluster();
+    state.apply(&left("d1")).unwrap();
+    let refusal = CommandRefusal::OnlyDirector(name("d2"));
+    assert!(refusal.to_string().contains("`lvs-agent node set-roles`"), "{refusal}");
+    for change in [left("d2"), removed("d2"), given("d2", real), joined("d2", 12, real), joined("d2", 92, Role::Witness)] {
+        is_refused(&mut state, &change, &refusal);
+    }
+    state.apply(&given("r1", director)).unwrap();
+    assert!(state.apply(&given("d2", real)).is_ok(), "there is another one");
+    let mut state = foreign_cluster();
+    state.apply(&removed("d1")).unwrap();
+    is_refused(&mut state, &removed("d2"), &refusal);
+    assert!(!state.security.barred.has(&name("d2")));
+}
+
+#[test]
+fn last_node_may_leave_but_not_drop_its_role() {
+    let mut state = cluster();
+    for node in ["d1", "r1", "r2"] {
+        state.apply(&left(node)).unwrap();
+    }
+    is_refused(&mut state, &given("d2", Role::Witness), &CommandRefusal::OnlyDirector(name("d2")));
+    assert!(state.apply(&left("d2")).is_ok());
+}
+
+#[test]
+fn roles_cannot_be_set_with_external_ca() {
+    let mut state = foreign_cluster();
+    is_refused(&mut state, &given("r1", Role::Director), &CommandRefusal::RolesFromCertificate(name("r1")));
+    is_refused(&mut state, &given("r9", Role::Director), &CommandRefusal::NoSuchNode(name("r9")));
+    let words = CommandRefusal::RolesFromCertificate(name("r1")).to_string();
+    assert!(words.contains("issue r1 a certificate") && words.contains("`lvs-agent join SEED`"), "{words}");
+}
+
+#[test]
+fn member_count_is_limited() {
+    let mut state = cluster();
+    let newcomer = |number: usize| {
+        let joining = joining(&format!("n{number}"), 0, Role::RealServer);
+        let [high, low] = u16::try_from(number).unwrap().to_be_bytes();
+        Command::NodeJoined(Joining { addr: ([10, 9, high, low], 7400).into(), ..joining })
+    };
+    let let_in = (0..).take_while(|number| state.apply(&newcomer(*number)).is_ok()).count();
+    assert_eq!((state.nodes.len(), let_in > 270), (MAX_MEMBERS, true));
+    is_refused(&mut state, &newcomer(1000), &CommandRefusal::Full(MAX_MEMBERS));
+    let words = CommandRefusal::Full(MAX_MEMBERS).to_string();
+    assert!(words.contains("280") && words.contains("`lvs-agent node remove NAME`"), "{words}");
+    // A member may still rejoin, and a departure frees a slot.
+    assert!(state.apply(&newcomer(5)).is_ok());
+    assert!(state.apply(&Command::NodeLeft(name("n7"))).is_ok());
+    assert!(state.apply(&newcomer(1000)).is_ok());
+}

@@ -1,0 +1,194 @@
+//! The differences between two rule sets, for `lvs-agent plan`.
+
+use super::state::RuleSet;
+use crate::{DurationText, IpvsSettings, IpvsValues, NodeName, OnQuorumLoss, PathFaults, RealServer, ServerName, Service, ServiceName, Thresholds, VipGroup, check::in_one_line, vip::placed};
+use serde::{Deserialize, Serialize};
+use std::{collections::BTreeMap, fmt, net::SocketAddr};
+
+/// One line of a plan.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(tag = "change", rename_all = "kebab-case")]
+pub enum Difference {
+    /// Only in the new configuration.
+    Add {
+        /// For example `service http`.
+        what: String,
+        /// Its properties in one line.
+        details: String,
+    },
+    /// Only in the old configuration.
+    Remove {
+        /// For example `server http/r1`.
+        what: String,
+    },
+    /// In both, but different.
+    Change {
+        what: String,
+        from: String,
+        to: String,
+    },
+}
+
+impl fmt::Display for Difference {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Difference::Add { what, details } => write!(f, "+ {what}: {details}"),
+            Difference::Remove { what } => write!(f, "- {what}"),
+            Difference::Change { what, from, to } => write!(f, "~ {what}: {from} -> {to}"),
+        }
+    }
+}
+
+/// The differences from `old` to `new`: VIP groups, services, servers, then settings. Empty exactly
+/// when both are equal.
+///
+/// Unchanged items are compared but never formatted, since there may be 250,000 servers.
+pub fn diff(old: &RuleSet, new: &RuleSet) -> Vec<Difference> {
+    let mut found = compared(&old.vips, &new.vips, |name| format!("vip {name}"), vip_line, |_, _| false);
+    found.extend(compared(
+        &old.services,
+        &new.services,
+        |name| format!("service {name}"),
+        |service| service_line(service),
+        |old, new| old.common_checks().ne(new.common_checks()),
+    ));
+    let (were, are) = changed_servers(old, new);
+    found.extend(compared(
+        &were,
+        &are,
+        |(service, server)| format!("server {service}/{server}"),
+        |server| server_line(server),
+        |old, new| old.checks != new.checks,
+    ));
+    found.extend(compared(&settings(old), &settings(new), Clone::clone, Clone::clone, |_, _| false));
+    found
+}
+
+/// Lists removals, then additions and changes, each sorted by name. `checks_differ` detects changes
+/// that redaction hides from the lines.
+fn compared<K: Ord, V: PartialEq>(
+    old: &BTreeMap<K, V>,
+    new: &BTreeMap<K, V>,
+    named: impl Fn(&K) -> String,
+    line: impl Fn(&V) -> String,
+    checks_differ: impl Fn(&V, &V) -> bool,
+) -> Vec<Difference> {
+    let removed = old.keys().filter(|key| !new.contains_key(key)).map(|key| Difference::Remove { what: named(key) });
+    let others = new.iter().filter_map(|(key, value)| match old.get(key) {
+        None => Some(Difference::Add { what: named(key), details: line(value) }),
+        Some(before) if before == value => None,
+        Some(before) => {
+            let (from, mut to) = (line(before), line(value));
+            if from == to && checks_differ(before, value) {
+                to += " (a redacted value changes)";
+            }
+            (from != to).then(|| Difference::Change { what: named(key), from, to })
+        }
+    });
+    removed.chain(others).collect()
+}
+
+type Servers<'a> = BTreeMap<(&'a ServiceName, &'a ServerName), &'a RealServer>;
+
+/// The servers of all changed services, before and after.
+fn changed_servers<'a>(old: &'a RuleSet, new: &'a RuleSet) -> (Servers<'a>, Servers<'a>) {
+    let servers = |rules: &'a RuleSet, others: &RuleSet| {
+        let changed = rules.services.values().filter(|service| others.services.get(&service.name) != Some(*service));
+        changed.flat_map(|service| service.servers.values().map(|server| ((&service.name, &server.name), server))).collect()
+    };
+    (servers(old, new), servers(new, old))
+}
+
+fn settings(rules: &RuleSet) -> BTreeMap<String, String> {
+    let rebalance = rules.rebalance.after.map(|after| ("placement rebalance".to_owned(), DurationText(after).to_string()));
+    let expiry =
+        rules.remove_servers_after.map(|after| ("nodes remove_servers_after".to_owned(), DurationText(after).to_string()));
+    ipvs_lines(&rules.ipvs).into_iter().chain(rebalance).chain(expiry).collect()
+}
+
+fn ipvs_lines(settings: &IpvsSettings) -> BTreeMap<String, String> {
+    let all = settings.all.iter().map(|(name, value)| (format!("ipvs {name}"), value.clone()));
+    let of_node = |(node, values): (&NodeName, &IpvsValues)| {
+        values.iter().map(|(name, value)| (format!("ipvs {name} on {node}"), value.clone())).collect::<Vec<_>>()
+    };
+    let sync = settings.sync.iter().map(|sync| ("ipvs sync".to_owned(), sync.to_string()));
+    all.chain(settings.nodes.iter().flat_map(of_node)).chain(sync).collect()
+}
+
+fn vip_line(vip: &VipGroup) -> String {
+    let addresses: Vec<String> = vip.addresses.iter().map(|address| placed(address, &vip.elsewhere)).collect();
+    let without_quorum = match vip.on_quorum_loss {
+        OnQuorumLoss::Fallback => "",
+        OnQuorumLoss::Release => ", released on quorum loss",
+    };
+    let by_vrrp = vip.vrrp.as_ref().map_or_else(String::new, |instance| format!(", by {instance}"));
+    let place = match addresses.as_slice() {
+        [] => "no address".to_owned(),
+        addresses => format!("{} on {}", addresses.join(", "), vip.interface),
+    };
+    format!("{place}{without_quorum}{by_vrrp}{}{}", vip.preference, vip.routing)
+}
+
+fn service_line(service: &Service) -> String {
+    let Service { vip, addresses, listener, scheduler, scheduler_flags, persistence, one_packet, when_down, .. } = service;
+    let mut line = format!("{listener} on vip {vip}");
+    if !addresses.is_empty() {
+        let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
+        line += &format!(" ({})", addresses.join(", "));
+    }
+    line += &format!(", {scheduler}");
+    for flag in scheduler_flags.texts(scheduler) {
+        line += &format!(" {flag}");
+    }
+    if *one_packet {
+        line += ", one-packet scheduling";
+    }
+    if service.no_vip_probe {
+        line += ", not probed through the VIP";
+    }
+    if let Some(persistence) = persistence {
+        line += &format!(", {persistence}");
+    }
+    if let Some(floor) = when_down.floor {
+        line += &format!(", floor {floor}");
+    }
+    if when_down.inhibit {
+        line += ", inhibit on failure";
+    }
+    if let Some(time) = when_down.slow_start {
+        line += &format!(", slow start over {}", DurationText(time));
+    }
+    if let Some(quorum) = when_down.quorum {
+        line += &format!(", quorum {quorum}");
+    }
+    if when_down.path_faults != PathFaults::default() {
+        line += &format!(", {}", when_down.path_faults);
+    }
+    if let Some(server) = &when_down.sorry_server {
+        line += &format!(", sorry server {}", server_line(server));
+    }
+    match in_one_line(service.common_checks()) {
+        None => line + ", no check",
+        Some(check) => format!("{line}, check {check}"),
+    }
+}
+
+fn server_line(server: &RealServer) -> String {
+    let place = server.port.map_or_else(|| server.address.to_string(), |port| SocketAddr::new(server.address, port).to_string());
+    let node = server.node.as_ref().map_or_else(String::new, |node| format!(" on node {node},"));
+    let mut line = format!("{place}{node} {} weight {}", server.forward, server.weight.0);
+    let Thresholds { upper, lower } = server.thresholds;
+    if (upper, lower) != (0, 0) {
+        line += &format!(", thresholds {lower}..{upper}");
+    }
+    if server.agentless {
+        line += ", agentless";
+    }
+    match in_one_line(&server.checks) {
+        None => line,
+        Some(check) => format!("{line}, check {check}"),
+    }
+}
+
+#[cfg(test)]
+mod tests;

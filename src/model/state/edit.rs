@@ -1,0 +1,187 @@
+//! Configuration deltas for the Raft log. Changing one server costs one server's worth of bytes,
+//! however large the configuration is.
+
+use super::state::RuleSet;
+use crate::shared::Shared;
+use crate::{IpvsSettings, RealServer, Rebalance, ServerName, Service, ServiceName, VipGroup, VipName, level::is_default};
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+/// Maximum services named in an edit's summary.
+const SERVICES_NAMED: usize = 8;
+
+/// The changed parts of a rule set. Valid only against the rule set that it was computed from.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct RulesEdit {
+    /// All VIP groups if any changed, since there are few.
+    vips: Option<BTreeMap<VipName, VipGroup>>,
+    ipvs: Option<IpvsSettings>,
+    #[serde(default)]
+    rebalance: Option<Rebalance>,
+    /// Added, removed and changed services.
+    services: BTreeMap<ServiceName, ServiceEdit>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    remove_servers_after: Option<Option<Duration>>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+enum ServiceEdit {
+    Removed,
+    /// The service is new, or more than its servers changed.
+    Whole(Shared<Service>),
+    /// Only servers changed.
+    Servers {
+        /// Added and changed servers.
+        put: BTreeMap<ServerName, RealServer>,
+        removed: BTreeSet<ServerName>,
+    },
+}
+
+impl RulesEdit {
+    /// The edit from `old` to `new`; empty exactly when they are equal.
+    pub fn between(old: &RuleSet, new: &RuleSet) -> Self {
+        let gone = old.services.keys().filter(|name| !new.services.contains_key(*name));
+        let gone = gone.map(|name| (name.clone(), ServiceEdit::Removed));
+        let others = new.services.iter().filter_map(|(name, service)| match old.services.get(name) {
+            Some(former) if former == service => None,
+            former => Some((name.clone(), ServiceEdit::between(former, service))),
+        });
+        Self {
+            vips: (old.vips != new.vips).then(|| new.vips.clone()),
+            ipvs: (old.ipvs != new.ipvs).then(|| new.ipvs.clone()),
+            rebalance: (old.rebalance != new.rebalance).then_some(new.rebalance),
+            services: gone.chain(others).collect(),
+            remove_servers_after: (old.remove_servers_after != new.remove_servers_after).then_some(new.remove_servers_after),
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Applies the edit. Unchanged services stay shared with other copies of the rule set.
+    pub fn apply_to(&self, rules: &mut RuleSet) {
+        let Self { vips, ipvs, rebalance, services, remove_servers_after } = self;
+        rules.vips = vips.clone().unwrap_or_else(|| std::mem::take(&mut rules.vips));
+        rules.ipvs = ipvs.clone().unwrap_or_else(|| std::mem::take(&mut rules.ipvs));
+        rules.rebalance = rebalance.unwrap_or(rules.rebalance);
+        rules.remove_servers_after = remove_servers_after.unwrap_or(rules.remove_servers_after);
+        for (name, edit) in services {
+            match edit {
+                ServiceEdit::Removed => drop(rules.services.remove(name)),
+                ServiceEdit::Whole(service) => drop(rules.services.insert(name.clone(), service.clone())),
+                ServiceEdit::Servers { put, removed } => {
+                    let Some(service) = rules.services.get_mut(name) else { continue };
+                    service.servers.retain(|server, _| !removed.contains(server));
+                    service.servers.extend(put.clone());
+                }
+            }
+        }
+    }
+
+    /// True if applying the edit to `rules` would change nothing.
+    pub fn is_made_in(&self, rules: &RuleSet) -> bool {
+        let mut after = rules.clone();
+        self.apply_to(&mut after);
+        after == *rules
+    }
+
+    /// A one-line summary such as `services http, mail and 3 more; VIP groups`.
+    pub(super) fn summary(&self) -> String {
+        let names: Vec<&str> = self.services.keys().take(SERVICES_NAMED).map(ServiceName::as_str).collect();
+        let more = self.services.len() - names.len();
+        let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+        let services = (!names.is_empty()).then(|| format!("services {}{more}", names.join(", ")));
+        let vips = self.vips.is_some().then(|| "VIP groups".to_owned());
+        let ipvs = self.ipvs.is_some().then(|| "IPVS settings".to_owned());
+        let rebalance = self.rebalance.is_some().then(|| "VIP rebalancing".to_owned());
+        let nodes = self.remove_servers_after.is_some().then(|| "removal of unreachable servers".to_owned());
+        [services, vips, ipvs, rebalance, nodes].into_iter().flatten().collect::<Vec<_>>().join("; ")
+    }
+
+    pub(super) fn touches(&self, service: &ServiceName) -> bool {
+        self.services.contains_key(service)
+    }
+}
+
+impl ServiceEdit {
+    fn between(former: Option<&Shared<Service>>, service: &Shared<Service>) -> Self {
+        let Some(former) = former.filter(|former| differ_in_servers_only(former, service)) else {
+            return Self::Whole(service.clone());
+        };
+        let is_new = |(name, server): &(&ServerName, &RealServer)| former.servers.get(*name) != Some(*server);
+        let put = service.servers.iter().filter(is_new).map(|(name, server)| (name.clone(), server.clone()));
+        let removed = former.servers.keys().filter(|name| !service.servers.contains_key(*name));
+        Self::Servers { put: put.collect(), removed: removed.cloned().collect() }
+    }
+}
+
+fn differ_in_servers_only(one: &Service, other: &Service) -> bool {
+    // No `..`, so that a new field cannot be forgotten here.
+    let Service {
+        name,
+        vip,
+        addresses,
+        listener,
+        scheduler,
+        scheduler_flags,
+        persistence,
+        one_packet,
+        check,
+        further_checks,
+        when_down,
+        servers: _,
+        no_vip_probe,
+    } = one;
+    *name == other.name
+        && *vip == other.vip
+        && *addresses == other.addresses
+        && *listener == other.listener
+        && *scheduler == other.scheduler
+        && *scheduler_flags == other.scheduler_flags
+        && *persistence == other.persistence
+        && *one_packet == other.one_packet
+        && *check == other.check
+        && *further_checks == other.further_checks
+        && *when_down == other.when_down
+        && *no_vip_probe == other.no_vip_probe
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::strategies::some_rules;
+    use crate::{Weight, state::fixture::{name, server_of, web}};
+    use proptest::prelude::*;
+
+    proptest! {
+        #[test]
+        fn edit_transforms_old_into_new(old in some_rules(), new in some_rules()) {
+            let edit = RulesEdit::between(&old, &new);
+            prop_assert_eq!(edit.is_empty(), old == new);
+            prop_assert_eq!(edit.is_made_in(&old), old == new);
+            let mut rules = old;
+            edit.apply_to(&mut rules);
+            prop_assert_eq!(&rules, &new);
+            prop_assert!(edit.is_made_in(&rules));
+        }
+    }
+
+    #[test]
+    fn weight_change_carries_one_server() {
+        let mut old = web();
+        let other = Service { name: name("other"), ..Service::clone(&old.services[&name("http")]) };
+        old.services.insert(name("other"), other.into());
+        let mut new = old.clone();
+        server_of(&mut new, "r2").weight = Weight(7);
+        let edit = RulesEdit::between(&old, &new);
+        let expected = ServiceEdit::Servers { put: [(name("r2"), server_of(&mut new, "r2").clone())].into(), removed: [].into() };
+        assert_eq!(edit, RulesEdit { services: [(name("http"), expected)].into(), ..RulesEdit::default() });
+        let mut rules = old.clone();
+        edit.apply_to(&mut rules);
+        assert!(rules.services[&name("other")].is_same(&old.services[&name("other")]));
+    }
+}

@@ -1,0 +1,146 @@
+//! Test builders and proptest strategies for members and rule sets.
+
+use super::{
+    change::{Command, Joining, VerdictChange},
+    security::{Authorities, Founding},
+    state::{ClusterState, RuleSet, Target, Verdict},
+};
+use crate::{Check, CheckKind, Fingerprint, ForwardMethod, IpvsSettings, Listener, OnQuorumLoss, Ports, Protocol, PublicKey, RealServer, Role, Roles, Scheduler, SchedulerFlags, Secret, ServerName, Service, Thresholds, TimingProfile, VipGroup, Weight, check::http::HttpRequest};
+use std::{collections::BTreeMap, net::IpAddr};
+
+pub fn name<T: std::str::FromStr<Err: std::fmt::Debug>>(text: &str) -> T {
+    text.parse().unwrap()
+}
+
+pub fn host(number: u8) -> IpAddr {
+    IpAddr::from([192, 0, 2, number])
+}
+
+pub fn target(service: &str, server: &str) -> Target {
+    Target { service: name(service), server: name(server) }
+}
+
+pub fn verdict_change(service: &str, server: &str, to: Verdict, why: &str) -> VerdictChange {
+    VerdictChange { target: target(service, server), to, why: why.to_owned().into() }
+}
+
+/// A new node at `host(number)`.
+pub fn joined(node: &str, number: u8, role: Role) -> Command {
+    Command::NodeJoined(joining(node, number, role))
+}
+
+/// The payload of [`joined`], for tests that modify it.
+pub fn joining(node: &str, number: u8, role: Role) -> Joining {
+    Joining {
+        name: name(node),
+        roles: Roles::new([role]).unwrap(),
+        addr: (host(number), 7420).into(),
+        zone: None,
+        key: PublicKey([number; 32]),
+        keeps_id: false,
+        token: None,
+    }
+}
+
+/// A CA fingerprint and gossip key that are all ones.
+pub fn founding() -> Founding {
+    Founding { authority: Some((Fingerprint([1; 32]), vec![1])), key: Secret::new([1; 32]) }
+}
+
+/// A group with one address, `host(number)`.
+pub fn vip(group: &str, number: u8) -> VipGroup {
+    VipGroup {
+        name: name(group),
+        addresses: [host(number)].into(),
+        interface: "eth0".to_owned(),
+        elsewhere: BTreeMap::new(),
+        on_quorum_loss: OnQuorumLoss::default(),
+        vrrp: None,
+        routing: Default::default(),
+        preference: Default::default(),
+    }
+}
+
+/// The server `r<n>` at `host(20 + n)`.
+pub fn server(n: u8) -> RealServer {
+    RealServer {
+        name: name(&format!("r{n}")),
+        address: host(20 + n),
+        node: None,
+        port: None,
+        weight: Weight(1),
+        forward: ForwardMethod::Dr,
+        thresholds: Thresholds::default(),
+        agentless: false,
+        checks: Vec::new(),
+    }
+}
+
+pub fn check(kind: CheckKind) -> Check {
+    Check::of(kind)
+}
+
+pub fn http(path: &str) -> CheckKind {
+    CheckKind::Http(HttpRequest::get(path).into())
+}
+
+pub fn script(script: &str) -> CheckKind {
+    CheckKind::script(name(script), vec!["--quick".to_owned()], false)
+}
+
+/// VIP group `front` at `host(100)`, and on it service `http` with a check and servers `r1` and `r2`.
+pub fn web() -> RuleSet {
+    let group = vip("front", 100);
+    let service = Service {
+        when_down: crate::WhenDown::default(),
+        name: name("http"),
+        vip: name("front"),
+        addresses: [].into(),
+        listener: Listener::Ports(Protocol::Tcp, Ports::one(80)),
+        scheduler: Scheduler::Wlc,
+        scheduler_flags: SchedulerFlags::default(),
+        persistence: None,
+        one_packet: false,
+        no_vip_probe: false,
+        check: Some(check(CheckKind::Tcp)),
+        further_checks: Vec::new(),
+        servers: [1, 2].map(|n| (server(n).name, server(n))).into(),
+    };
+    RuleSet {
+        vips: [(group.name.clone(), group)].into(),
+        services: [(service.name.clone(), service.into())].into(),
+        ipvs: IpvsSettings::default(),
+        ..RuleSet::default()
+    }
+}
+
+/// The service `http` of [`web`].
+pub fn service(rules: &mut RuleSet) -> &mut Service {
+    rules.services.get_mut(&name("http")).unwrap()
+}
+
+/// A server of the service `http`.
+pub fn server_of<'a>(rules: &'a mut RuleSet, server: &str) -> &'a mut RealServer {
+    service(rules).servers.get_mut(&name::<ServerName>(server)).unwrap()
+}
+
+/// [`web`] applied in a cluster of directors d1, d2 (n1, n2) and real servers r1, r2 (n3, n4).
+pub fn cluster() -> ClusterState {
+    let (director, real) = (Role::Director, Role::RealServer);
+    let init = Command::Init { cluster_id: "test".to_owned(), timing: TimingProfile::Lan, founding: founding() };
+    let nodes = [("d1", 11, director), ("d2", 12, director), ("r1", 21, real), ("r2", 22, real)];
+    let nodes = nodes.map(|(node, number, role)| joined(node, number, role));
+    let apply = Command::Apply { base_revision: None, rules: web().into() };
+    let mut state = ClusterState::default();
+    for change in [init].into_iter().chain(nodes).chain([apply]) {
+        state.apply(&change).unwrap();
+    }
+    state
+}
+
+/// Like [`cluster`], with an external CA.
+pub fn foreign_cluster() -> ClusterState {
+    let mut state = cluster();
+    state.security.authorities = Authorities::default();
+    state
+}

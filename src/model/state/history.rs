@@ -1,0 +1,184 @@
+//! Derives events from applied commands. Every node derives the same events.
+
+use super::{
+    change::{Command, Joining, VerdictChange},
+    edit::RulesEdit,
+    state::{ClusterState, Target, Verdict},
+};
+use crate::{shared::Shared, Event, EventKind, Maintenance, MaintenanceChange, NodeName, NodeRecord, ServerSelector, ServiceName};
+use lvs_base::clock::unix_ms;
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+/// Maximum individual server events per log entry. A dead switch can take down thousands of
+/// servers.
+const SERVERS_TOLD: usize = 50;
+/// Maximum service quorum events per log entry.
+const SERVICES_TOLD: usize = 40;
+
+/// Where and when a command was issued.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Origin {
+    pub node: NodeName,
+    /// When the leader accepted it, in Unix milliseconds. For display only.
+    pub unix_ms: u64,
+}
+
+impl Origin {
+    /// `now` is Unix time.
+    pub fn new(node: &NodeName, now: Duration) -> Self {
+        Self { node: node.clone(), unix_ms: unix_ms(now) }
+    }
+}
+
+/// The part of the state captured before a command, to work out what it changed.
+pub struct Before<'a> {
+    command: &'a Command,
+    known: Known,
+    without_quorum: Shared<BTreeSet<ServiceName>>,
+}
+
+enum Known {
+    Nothing,
+    /// The configuration delta and the old revision.
+    Rules(RulesEdit, u64),
+    /// The previous verdict of each target, in command order.
+    Verdicts(Vec<Option<Verdict>>),
+    Maintenance(Shared<BTreeMap<Target, Maintenance>>),
+    /// True if the node was already in maintenance.
+    NodeMaintenance(bool),
+    Node(Option<NodeRecord>),
+}
+
+impl<'a> Before<'a> {
+    /// Call this before applying `command` to `state`.
+    pub fn of(state: &ClusterState, command: &'a Command) -> Self {
+        let node = |name: &NodeName| Known::Node(state.nodes.get(name).cloned());
+        let known = match command {
+            Command::Apply { rules, .. } => Known::Rules(RulesEdit::between(&state.rules, rules), state.revision),
+            Command::Edit { edit, .. } => Known::Rules(edit.clone(), state.revision),
+            Command::Verdicts(changes) => {
+                let verdict = |change: &VerdictChange| state.verdicts.get(&change.target).map(|(verdict, _)| *verdict);
+                Known::Verdicts(changes.iter().map(verdict).collect())
+            }
+            Command::Maintenance { .. } => Known::Maintenance(state.maintenance.clone()),
+            Command::NodeMaintenance { name, .. } => Known::NodeMaintenance(state.is_in_maintenance(name)),
+            Command::NodeJoined(Joining { name, .. })
+            | Command::NodeRoles { name, .. }
+            | Command::NodeLeft(name)
+            | Command::ServerExpired(name)
+            | Command::NodeRemoved(name) => node(name),
+            Command::Init { .. } | Command::Security(_) | Command::RaiseLevel(_) => Known::Nothing,
+        };
+        Self { command, known, without_quorum: state.without_quorum.clone() }
+    }
+
+    /// The events for the command. `state` is the state after it, and `index` its log index.
+    pub fn events(self, state: &ClusterState, index: u64, origin: &Origin) -> Vec<Event> {
+        let mut told: Vec<(EventKind, String, String)> = match (self.command, self.known) {
+            (Command::Apply { .. } | Command::Edit { .. }, Known::Rules(edit, revision)) if state.revision != revision => {
+                let text = format!("applied on {}: {} changed", origin.node, edit.summary());
+                vec![(EventKind::RulesApplied, format!("revision {}", state.revision), text)]
+            }
+            (Command::Verdicts(changes), Known::Verdicts(before)) => verdicts(state, changes, &before),
+            (Command::Maintenance { of, change, .. }, Known::Maintenance(before)) if state.maintenance != before => {
+                vec![(EventKind::ServerMaintained, of.to_string(), maintained(state, of, *change, &origin.node))]
+            }
+            (Command::NodeMaintenance { name, on, .. }, Known::NodeMaintenance(before)) if *on != before => {
+                let text =
+                    if *on { "entered maintenance: it holds no VIPs and gets no new connections" } else { "is back in service" };
+                vec![(
+                    EventKind::NodeMaintained,
+                    name.to_string(),
+                    format!("{text} (requested on {})", origin.node),
+                )]
+            }
+            (Command::NodeJoined(Joining { name, .. }) | Command::NodeRoles { name, .. }, Known::Node(before)) => {
+                state.nodes.get(name).and_then(|now| member(before.as_ref(), now)).into_iter().collect()
+            }
+            (Command::NodeLeft(name), Known::Node(Some(_))) => {
+                vec![(EventKind::NodeLeft, name.to_string(), "has left the cluster".to_owned())]
+            }
+            (Command::NodeRemoved(name), Known::Node(Some(_))) => {
+                vec![(EventKind::NodeRemoved, name.to_string(), format!("was removed by an administrator on {}", origin.node))]
+            }
+            (Command::ServerExpired(name), Known::Node(Some(_))) => {
+                let text = "was removed: it was unreachable for longer than `remove_servers_after`";
+                vec![(EventKind::NodeRemoved, name.to_string(), text.to_owned())]
+            }
+            _ => Vec::new(),
+        };
+        told.extend(quorums(state, &self.without_quorum));
+        let event = |(number, (kind, subject, text)): (usize, (EventKind, String, String))| {
+            // Zero padding makes IDs sort chronologically.
+            Event::new(format!("log/{index:012}/{number:02}"), origin.unix_ms, &origin.node, kind, &subject, &text)
+        };
+        told.into_iter().enumerate().map(event).collect()
+    }
+}
+
+/// A new server's first `Up` verdict produces no event.
+fn verdicts(state: &ClusterState, changes: &[VerdictChange], before: &[Option<Verdict>]) -> Vec<(EventKind, String, String)> {
+    let edges = changes.iter().zip(before).filter(|(change, before)| {
+        let stands = state.verdicts.get(&change.target).is_some_and(|(verdict, _)| *verdict == change.to);
+        stands && before.unwrap_or(Verdict::Up) != change.to
+    });
+    let mut told: Vec<_> = edges
+        .map(|(change, _)| match change.to {
+            Verdict::Up => (EventKind::ServerUp, change.target.to_string(), format!("is up ({})", change.why)),
+            Verdict::Down => (EventKind::ServerDown, change.target.to_string(), format!("is down ({})", change.why)),
+        })
+        .collect();
+    let more = told.split_off(told.len().min(SERVERS_TOLD));
+    for kind in [EventKind::ServerDown, EventKind::ServerUp] {
+        let count = more.iter().filter(|(of, ..)| *of == kind).count();
+        let word = if kind == EventKind::ServerUp { "up" } else { "down" };
+        told.extend((count > 0).then(|| (kind, format!("{count} more servers"), format!("are {word} at the same time"))));
+    }
+    told
+}
+
+fn quorums(state: &ClusterState, before: &Shared<BTreeSet<ServiceName>>) -> Vec<(EventKind, String, String)> {
+    if state.without_quorum.is_same(before) {
+        return Vec::new();
+    }
+    let differs = state.without_quorum.symmetric_difference(before).filter_map(|name| state.rules.services.get(name));
+    let told = differs.filter_map(|service| {
+        let is_lost = state.without_quorum.contains(&service.name);
+        let kind = if is_lost { EventKind::ServiceShort } else { EventKind::ServiceRestored };
+        Some((kind, service.name.to_string(), state.quorum_text(service)?))
+    });
+    told.take(SERVICES_TOLD).collect()
+}
+
+fn maintained(state: &ClusterState, of: &ServerSelector, change: MaintenanceChange, by: &NodeName) -> String {
+    let count = state.rules.meant(of).count();
+    let wherein = if count > 1 { format!(", in {count} services") } else { String::new() };
+    let done = match change {
+        MaintenanceChange::Drain => "drained".to_owned(),
+        MaintenanceChange::Disable => "disabled".to_owned(),
+        MaintenanceChange::Enable => "enabled".to_owned(),
+        MaintenanceChange::Weight(weight) => format!("set to weight {}", weight.0),
+        MaintenanceChange::ResetWeight => "reset to its configured weight".to_owned(),
+    };
+    format!("{done} by an administrator on {by}{wherein}")
+}
+
+fn member(before: Option<&NodeRecord>, now: &NodeRecord) -> Option<(EventKind, String, String)> {
+    let subject = now.name.to_string();
+    let Some(before) = before.filter(|before| before.id == now.id) else {
+        let again = if before.is_some() { " again, with an empty disk" } else { "" };
+        return Some((EventKind::NodeJoined, subject, format!("has joined{again}, as {} at {}", now.roles, now.addr)));
+    };
+    let roles = (before.roles != now.roles).then(|| format!("is now {} (was {})", now.roles, before.roles));
+    let moved = (before.addr != now.addr).then(|| format!("is now at {} (was {})", now.addr, before.addr));
+    let zone = (before.zone != now.zone).then(|| "changed its zone".to_owned());
+    let changed: Vec<String> = [roles, moved, zone].into_iter().flatten().collect();
+    (!changed.is_empty()).then(|| (EventKind::NodeChanged, subject, changed.join("; ")))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,144 @@
+//! Decides the next step of a gossip key or CA rotation. Every member has the new one before it is
+//! used, and none needs the old one when it is dropped.
+//!
+//! Only reachable members are waited for. Others catch up on their return: they can fetch the log
+//! and a new certificate without a current gossip key or a valid certificate.
+
+use super::security::{Authorities, KeyRing, MAX_KEYS, Security};
+use crate::{Fingerprint, KeyId, NodeName};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    time::Duration,
+};
+
+/// Delay before a replaced key or CA is dropped. A lagging member still encrypts with the old key
+/// for a while, and a connection made with an old certificate can finish its first request.
+pub const DROP_AFTER: Duration = Duration::from_secs(60);
+
+/// The gossip keys and CAs that a member reports. Empty until it has gossiped, so the rotation
+/// waits for it.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct KeyInventory {
+    /// Gossip keys that it accepts.
+    pub keys: BTreeSet<KeyId>,
+    /// CAs that it trusts.
+    pub authorities: BTreeSet<Fingerprint>,
+    /// The CA that signed its certificate; `None` for an external CA.
+    pub issuer: Option<Fingerprint>,
+    /// CAs whose private keys it has.
+    pub signs: BTreeSet<Fingerprint>,
+}
+
+/// The stage of a rotation.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RotationStage {
+    /// Members are fetching this gossip key. It is used once all have it.
+    Key(KeyId),
+    /// Members are fetching this CA. It issues certificates once all trust it.
+    Authority(Fingerprint),
+    /// Members are renewing their certificates with this CA. The old CA is dropped afterwards.
+    Certificates(Fingerprint),
+}
+
+impl RotationStage {
+    /// The current stage; `None` if no rotation is in progress.
+    pub fn of(security: &Security) -> Option<Self> {
+        let Security { keyring, authorities, .. } = security;
+        let renewing = authorities.issuing.filter(|_| authorities.trusted.len() > 1);
+        let key = keyring.next().map(Self::Key);
+        key.or(authorities.upcoming.map(Self::Authority)).or(renewing.map(Self::Certificates))
+    }
+
+    /// The members that the stage waits for.
+    pub fn held_up_by(self, live: &BTreeMap<NodeName, KeyInventory>) -> impl Iterator<Item = &NodeName> {
+        live.iter().filter(move |(_, held)| !self.is_done_by(held)).map(|(name, _)| name)
+    }
+
+    fn is_done(self, live: &BTreeMap<NodeName, KeyInventory>) -> bool {
+        self.held_up_by(live).next().is_none()
+    }
+
+    fn is_done_by(self, held: &KeyInventory) -> bool {
+        match self {
+            Self::Key(id) => held.keys.contains(&id),
+            Self::Authority(ca) => held.authorities.contains(&ca),
+            // A certificate of an external CA does not depend on the cluster's CAs.
+            Self::Certificates(ca) => held.authorities.contains(&ca) && held.issuer.is_none_or(|issuer| issuer == ca),
+        }
+    }
+}
+
+impl fmt::Display for RotationStage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Key(id) => write!(f, "gossip key {id} is being distributed"),
+            Self::Authority(ca) => write!(f, "CA {ca} is being distributed"),
+            Self::Certificates(_) => f.write_str("certificates from the old CA are being replaced"),
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct RotationInput<'a> {
+    pub security: &'a Security,
+    /// The leader.
+    pub me: &'a NodeName,
+    /// The key inventories of reachable members, including the leader.
+    pub live: &'a BTreeMap<NodeName, KeyInventory>,
+    /// Time since this leader first saw the current primary key.
+    pub key_age: Duration,
+    /// Time since this leader first saw the current issuing CA.
+    pub authority_age: Duration,
+    /// No departed node still receives log entries, so none can learn a new key.
+    pub leavers_are_out: bool,
+}
+
+/// The next rotation step. Steps are idempotent.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Wanted {
+    AddKey,
+    PromoteKey(KeyId),
+    DropKey(KeyId),
+    PromoteAuthority(Fingerprint),
+    DropAuthority(Fingerprint),
+}
+
+/// The next step that is both needed and safe now.
+pub fn next(input: &RotationInput) -> Option<Wanted> {
+    if !input.live.contains_key(input.me) {
+        return None;
+    }
+    key(input, &input.security.keyring).or_else(|| authority(input, &input.security.authorities))
+}
+
+fn key(input: &RotationInput, ring: &KeyRing) -> Option<Wanted> {
+    let primary = ring.primary?;
+    if let Some(next) = ring.next() {
+        return RotationStage::Key(next).is_done(input.live).then_some(Wanted::PromoteKey(next));
+    }
+    let may_drop = input.key_age >= DROP_AFTER && RotationStage::Key(primary).is_done(input.live);
+    let former = ring.keys.keys().copied().find(|id| *id != primary).filter(|_| may_drop);
+    let renew = ring.stale && input.leavers_are_out && ring.keys.len() < MAX_KEYS;
+    former.map(Wanted::DropKey).or(renew.then_some(Wanted::AddKey))
+}
+
+fn authority(input: &RotationInput, authorities: &Authorities) -> Option<Wanted> {
+    let issuing = authorities.issuing?;
+    // A CA whose private key no member has cannot sign certificates.
+    let somebody_signs = |ca: Fingerprint| input.live.values().any(|held| held.signs.contains(&ca));
+    if let Some(upcoming) = authorities.upcoming
+        && RotationStage::Authority(upcoming).is_done(input.live)
+        && somebody_signs(upcoming)
+    {
+        return Some(Wanted::PromoteAuthority(upcoming));
+    }
+    if input.authority_age < DROP_AFTER || !RotationStage::Certificates(issuing).is_done(input.live) {
+        return None;
+    }
+    let is_former = |ca: &Fingerprint| *ca != issuing && authorities.upcoming != Some(*ca);
+    authorities.trusted.keys().copied().find(is_former).map(Wanted::DropAuthority)
+}
+
+#[cfg(test)]
+mod tests;

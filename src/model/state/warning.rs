@@ -1,0 +1,356 @@
+//! Warnings from `plan` and `apply` about valid settings that are probably mistakes.
+
+use crate::{NodeName, Roles, ServerName, ServiceName, VipName, network::MODULE_PACKAGES};
+use serde::{Deserialize, Serialize};
+use std::{fmt, net::IpAddr};
+
+/// Maximum names listed in one line.
+const NAMED: usize = 8;
+
+/// A problem that an operator should review before applying a configuration.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(tag = "warning", rename_all = "kebab-case")]
+pub enum Warning {
+    /// No member has a server's address, and the server is not marked as agentless.
+    ServerIsNoMember {
+        service: ServiceName,
+        server: ServerName,
+        address: IpAddr,
+    },
+    /// The member at a server's address lacks the real-server role.
+    ServerHasOtherRoles {
+        service: ServiceName,
+        server: ServerName,
+        node: NodeName,
+        roles: Roles,
+    },
+    /// No reachable director has a group's interface.
+    NoDirectorHasInterface {
+        vip: VipName,
+        /// The current holder, which will release the group.
+        holder: Option<NodeName>,
+        /// All reachable directors.
+        directors: Vec<MissingInterface>,
+        /// Directors that have not reported their interfaces.
+        unknown: Vec<NodeName>,
+    },
+    /// Some directors cannot take a group over.
+    SomeDirectorsLackInterface {
+        vip: VipName,
+        /// The current holder, if it will have to hand the group over.
+        holder: Option<NodeName>,
+        directors: Vec<MissingInterface>,
+    },
+    /// `prefer` or `only` names nodes that are not directors.
+    VipNamesNoDirectors {
+        vip: VipName,
+        nodes: Vec<NodeName>,
+        /// `only` excludes all actual directors.
+        nobody: bool,
+    },
+    /// Connection sync is on, but some directors cannot infer its interface.
+    DirectorsLackSyncInterface {
+        /// Directors whose agent address has no on-link network.
+        nodes: Vec<NodeName>,
+    },
+    /// Some nodes lack a required kernel module.
+    NodesLackModule {
+        /// The kernel module, for example `ip_vs_mh`.
+        module: String,
+        /// A service that needs it.
+        service: ServiceName,
+        nodes: Vec<NodeName>,
+    },
+    /// Some directors lack a configured IPVS sysctl.
+    DirectorsLackSysctl {
+        /// Its name in `net.ipv4.vs`.
+        sysctl: String,
+        /// A similar name that exists.
+        near: Option<String>,
+        nodes: Vec<NodeName>,
+    },
+    /// `[ipvs.node.NAME]` names no director.
+    IpvsNamesNoDirector {
+        node: NodeName,
+        /// A director with a similar name.
+        near: Option<String>,
+    },
+    /// Some observers cannot run a service's check script.
+    ObserversLackScripts {
+        service: ServiceName,
+        /// Observers without `[scripts]` in their agent.toml.
+        nodes: Vec<NodeName>,
+        /// False if some server has no observer that can run it, and so never gets a verdict.
+        decided: bool,
+    },
+    /// Some directors lack the interface that a service's check must use.
+    ObserversLackInterface {
+        service: ServiceName,
+        interface: String,
+        nodes: Vec<NodeName>,
+    },
+    /// Some observers lack the source address that a service's check needs.
+    ObserversLackAddress {
+        service: ServiceName,
+        /// For example `an IPv6 address` or `10.1.0.0/24`.
+        from: String,
+        /// The directors, and other observers that have no substitute.
+        nodes: Vec<NodeName>,
+    },
+    /// Tunnelled packets may exceed a server's MTU.
+    TunnelIsNarrow {
+        service: ServiceName,
+        server: ServerName,
+        node: NodeName,
+        mtu: u32,
+        /// A director with a larger MTU.
+        director: NodeName,
+        directors_mtu: u32,
+    },
+    /// A VIP is outside all networks of its interface.
+    VipIsOutside {
+        vip: VipName,
+        address: IpAddr,
+        /// A director.
+        node: NodeName,
+        interface: String,
+        /// The networks of that interface.
+        networks: Vec<String>,
+    },
+    /// A VIP is a member's own address.
+    VipIsAHostsAddress {
+        vip: VipName,
+        address: IpAddr,
+        node: NodeName,
+    },
+    /// A non-member answers for a VIP.
+    VipAnswers {
+        vip: VipName,
+        address: IpAddr,
+        /// The MAC address that answered, for example `02:00:0a:00:00:0a`.
+        hardware_address: String,
+        /// The interface on which the answer came.
+        interface: String,
+        /// The director that got the answer.
+        seen_by: NodeName,
+    },
+    /// IPVS cannot translate the responses of a service with `one_packet`.
+    OnePacketWithNat {
+        service: ServiceName,
+    },
+    /// A check connects to MySQL's port without logging in.
+    TcpCheckOfMysql {
+        service: ServiceName,
+    },
+    /// A VIP is in a VRF, and a server is on none of the director's networks.
+    ServerIsBeyondVrf {
+        service: ServiceName,
+        /// The first such server.
+        server: IpAddr,
+        /// A director.
+        node: NodeName,
+        /// Its interface in the VRF.
+        interface: String,
+    },
+    /// Services that have servers now are missing from the file.
+    ServicesAreRemoved {
+        services: Vec<ServiceName>,
+    },
+    /// A service is new or has servers now, and has none in the file.
+    ServiceHasNoServers {
+        service: ServiceName,
+    },
+}
+
+/// A director that lacks a group's interface.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct MissingInterface {
+    pub node: NodeName,
+    pub interface: String,
+    /// True if the name comes from its agent.toml rather than the cluster file.
+    pub configured: bool,
+    /// Its actual interfaces, except `lo`.
+    pub has: Vec<String>,
+}
+
+impl fmt::Display for MissingInterface {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let whose = if self.configured { " (set in its agent.toml)" } else { "" };
+        write!(f, "{} has no {}{whose}", self.node, self.interface)?;
+        match self.has.as_slice() {
+            [] => Ok(()),
+            has => write!(f, ", only {}", listed(has)),
+        }
+    }
+}
+
+impl fmt::Display for Warning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.write_fault(f)?;
+        self.fix().map_or(Ok(()), |fix| write!(f, "; {fix}"))
+    }
+}
+
+impl Warning {
+    /// The next step, for warnings that `status` also reports. The others include it in their text.
+    pub fn fix(&self) -> Option<String> {
+        Some(match self {
+            Warning::NoDirectorHasInterface { .. } => "correct `interface`, or create that interface".to_owned(),
+            Warning::SomeDirectorsLackInterface { .. } => {
+                "correct `interface`, create that interface, or map it in that node's agent.toml".to_owned()
+            }
+            Warning::DirectorsLackSyncInterface { .. } => "set `interface` in [ipvs.sync]".to_owned(),
+            Warning::NodesLackModule { .. } => format!("install the kernel modules package there ({MODULE_PACKAGES})"),
+            Warning::DirectorsLackSysctl { near, .. } => {
+                format!("correct the name{}, or use a newer kernel there", meant(near.as_deref()))
+            }
+            Warning::VipIsAHostsAddress { .. } => "use an unused address".to_owned(),
+            _ => return None,
+        })
+    }
+
+    /// The text without [`Warning::fix`].
+    pub fn fault(&self) -> impl fmt::Display {
+        fmt::from_fn(|f| self.write_fault(f))
+    }
+
+    fn write_fault(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Warning::ServerIsNoMember { service, server, address } => write!(
+                f,
+                "server {service}/{server}: no cluster member has the address {address}, so no agent configures the VIP there and it gets no traffic; correct the address, or join that machine to the cluster"
+            ),
+            Warning::ServerHasOtherRoles { service, server, node, roles } => write!(
+                f,
+                "server {service}/{server}: {node} is not a real server ({roles}), so it does not configure the VIP and gets no traffic; correct the address, or run `lvs-agent node set-roles {node} --roles {},real-server`",
+                roles.to_string().replace(' ', "")
+            ),
+            Warning::NoDirectorHasInterface { vip, holder, directors, unknown } => {
+                write!(f, "vip {vip}: no reachable director has its interface: {}", joined(directors))?;
+                if !unknown.is_empty() {
+                    write!(f, "; unknown for {}", listed(unknown))?;
+                }
+                match holder {
+                    Some(holder) => write!(f, "; {holder} will release it, leaving no active director")?,
+                    None => write!(f, "; no director can hold it")?,
+                }
+                Ok(())
+            }
+            Warning::SomeDirectorsLackInterface { vip, holder, directors } => {
+                write!(f, "vip {vip}: {}", joined(directors))?;
+                match holder {
+                    Some(holder) => write!(f, "; {holder} is active and will release it")?,
+                    None => write!(f, "; it cannot fail over there")?,
+                }
+                Ok(())
+            }
+            Warning::VipNamesNoDirectors { vip, nodes, nobody } => {
+                let then = if *nobody { ", and no other director may hold it" } else { "" };
+                let nodes = listed(nodes);
+                write!(
+                    f,
+                    "vip {vip}: the cluster has no director {nodes}{then}; correct `prefer` or `only`, or join it as a director"
+                )
+            }
+            Warning::DirectorsLackSyncInterface { nodes } => write!(
+                f,
+                "[ipvs.sync] has no effect on {}: the agent's address there is a /32 or /128, or on lo, so the sync interface cannot be inferred",
+                listed(nodes)
+            ),
+            Warning::NodesLackModule { module, service, nodes } => {
+                write!(f, "service {service}: needs the kernel module {module}, which {} cannot load", listed(nodes))
+            }
+            Warning::DirectorsLackSysctl { sysctl, nodes, .. } => {
+                write!(f, "ipvs: the kernel of {} has no sysctl net.ipv4.vs.{sysctl}, so it is ignored there", listed(nodes))
+            }
+            Warning::IpvsNamesNoDirector { node, near } => write!(
+                f,
+                "ipvs: the cluster has no director {node}, so [ipvs.node.{node}] has no effect; correct the name{}, or join it as a director",
+                meant(near.as_deref())
+            ),
+            Warning::ObserversLackScripts { service, nodes, decided: true } => write!(
+                f,
+                "service {service}: {} cannot run its check script, so the other checkers decide alone; set [scripts] in agent.toml there",
+                listed(nodes)
+            ),
+            Warning::ObserversLackScripts { service, nodes, decided: false } => write!(
+                f,
+                "service {service}: some server has no checker that can run its check script, so its health stays unknown; set [scripts] in agent.toml on {}",
+                listed(nodes)
+            ),
+            Warning::ObserversLackInterface { service, interface, nodes } => write!(
+                f,
+                "service {service}: its check uses interface {interface}, which is missing on {}; correct the check's `interface`, or create that interface",
+                listed(nodes)
+            ),
+            Warning::ObserversLackAddress { service, from, nodes } => write!(
+                f,
+                "service {service}: its check needs a source address ({from}), which is missing on {}; add one there, or correct the check",
+                listed(nodes)
+            ),
+            Warning::TunnelIsNarrow { service, server, node, mtu, director, directors_mtu } => write!(
+                f,
+                "server {service}/{server}: large tunnelled packets will be dropped: the MTU is {directors_mtu} on {director} but {mtu} on {node}; give both interfaces the same MTU (`ip link`)"
+            ),
+            Warning::OnePacketWithNat { service } => write!(
+                f,
+                "service {service}: with `one_packet` the kernel does not translate responses, so clients get none; \
+                 remove `one_packet`, or forward by \"dr\" or \"tun\", unless clients expect no response"
+            ),
+            Warning::TcpCheckOfMysql { service } => write!(
+                f,
+                "service {service}: MySQL blocks a host after max_connect_errors bare TCP checks; use a check of type \"mysql\""
+            ),
+            Warning::ServerIsBeyondVrf { service, server, node, interface } => write!(
+                f,
+                "service {service}: {interface} of {node} is in a VRF, but IPVS looks for the route to {server} in the main table; \
+                 make sure that there is one (`ip route get {server}` on each director)"
+            ),
+            Warning::ServicesAreRemoved { services } => {
+                write!(f, "service {} would be removed; check that the file is complete, or pass --prune", listed(services))
+            }
+            Warning::ServiceHasNoServers { service } => {
+                write!(f, "service {service} would have no servers; check that the file is complete, or pass --prune")
+            }
+            Warning::VipIsOutside { vip, address, node, interface, networks } => {
+                let none = if address.is_ipv4() { "no IPv4 network" } else { "no IPv6 network" };
+                let networks = if networks.is_empty() { none.to_owned() } else { listed(networks) };
+                write!(
+                    f,
+                    "vip {vip}: {address} is outside the networks of {interface} on {node} ({networks}), so neighbours will not find it; correct the address or the interface, or route it to that network"
+                )
+            }
+            Warning::VipIsAHostsAddress { vip, address, node } => {
+                write!(f, "vip {vip}: {address} is the address of {node}, which would lose its traffic to the active director")
+            }
+            Warning::VipAnswers { vip, address, hardware_address, interface, seen_by } => {
+                let by = if address.is_ipv4() { "ARP" } else { "neighbour discovery" };
+                write!(
+                    f,
+                    "vip {vip}: {address} is in use: {hardware_address} answers for it by {by} on {interface} of {seen_by}; use an unused address, or remove it from that machine"
+                )
+            }
+        }
+    }
+}
+
+fn meant(near: Option<&str>) -> String {
+    near.map(|near| format!(" (did you mean `{near}`?)")).unwrap_or_default()
+}
+
+fn joined(directors: &[MissingInterface]) -> String {
+    let shown: Vec<String> = directors.iter().take(NAMED).map(ToString::to_string).collect();
+    let more = directors.len() - shown.len();
+    if more == 0 { shown.join("; ") } else { format!("{}; and {more} more", shown.join("; ")) }
+}
+
+/// Joins names with commas, abbreviating a long list to `… and N more`.
+pub fn listed<T: ToString>(names: &[T]) -> String {
+    let shown: Vec<String> = names.iter().take(NAMED).map(ToString::to_string).collect();
+    let more = names.len() - shown.len();
+    if more == 0 { shown.join(", ") } else { format!("{} and {more} more", shown.join(", ")) }
+}
+
+/// Maximum services, and servers per service, whose observers are computed. Each costs one hash per
+/// member.
+pub const LOOKED_AT: usize = 20;

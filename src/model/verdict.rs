@@ -1,0 +1,192 @@
+//! Counts the votes of a real server's observers and decides the cluster's verdict on it.
+
+mod in_short;
+mod changes;
+mod damping;
+mod fingerprint;
+mod found_up;
+mod leaderless;
+mod lost_observers;
+mod numberings;
+mod observers;
+mod reason;
+mod summary;
+mod target_observers;
+mod weights;
+
+pub use changes::{HeardVerdicts, ballots, dated, heard_verdicts, still_asked, verdict_changes};
+pub use damping::Damping;
+pub use fingerprint::{asked, asked_by, asked_if_checked, check_address, check_fingerprint, stable_hash};
+pub use found_up::{BLOCK_BITS, FoundUp, Numbering};
+pub use in_short::in_short;
+pub use leaderless::Leaderless;
+pub use lost_observers::LostObservers;
+pub use numberings::Numberings;
+pub use observers::{Observed, observers, others_suffice};
+pub use reason::{Cause, CertificateEnd, Notes, Reason};
+pub use summary::{current_down_reason, summary};
+pub use target_observers::{
+    ChosenObservers, KnownObservers, TargetObservers, Witnesses, most_observers, observers_of_targets, replaced, tries_on,
+};
+pub use weights::{ToldWeight, ToldWeights, told_weights};
+
+use crate::{NodeName, Weight, state::{Target, Verdict}};
+use serde::{Deserialize, Serialize};
+use std::{borrow::Cow, collections::BTreeMap};
+
+/// One observer's view of a target's health.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Finding {
+    /// `rise` probes in a row passed, and none has failed since.
+    Up,
+    /// Still up, but the last probe failed. The other observers probe immediately.
+    Suspect,
+    /// `fall` probes in a row failed, and `rise` probes in a row have not passed since.
+    Down,
+    /// This node cannot run the check, or its own network path is broken; the reason has details.
+    /// The others decide without it.
+    Unable,
+    /// Down, as seen by a node whose timers run late. It casts no vote but counts toward the total.
+    /// Otherwise, when all machines are overloaded, the last punctual one would decide alone.
+    Late,
+}
+
+/// An observer's result for a target. It is gossiped on change and stays valid while its node is
+/// alive.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Observation {
+    pub seen: Finding,
+    /// The result of the last probe: `200 in 1 ms`, `connection refused`.
+    pub reason: Reason,
+    /// The weight reported by the last passing probe. `None` means the configured weight.
+    pub weight: Option<Weight>,
+    /// Time of the last state change in the observer's Unix milliseconds, for display. 0 if
+    /// unknown.
+    pub since_unix_ms: u64,
+    /// Fingerprint of the check (see [`server_fingerprint`]). A result for a previous address or
+    /// check is no vote on the current one.
+    pub fingerprint: u32,
+}
+
+/// The observations that one node has gossiped.
+#[derive(Clone, Copy, Debug)]
+pub struct ObserverReport<'a> {
+    /// True if the node is alive, so that its observations are valid.
+    pub live: bool,
+    /// Observations other than those in `up_bitmap`.
+    pub observations: &'a BTreeMap<Target, Observation>,
+    /// Healthy targets in compact form, with their index if this node knows it. `None` if the node
+    /// sends only full observations.
+    pub found_up: Option<(Option<&'a Numbering>, &'a FoundUp)>,
+}
+
+/// The reason shown for a result that was gossiped as a single bit.
+const PASSED: &str = "passed";
+
+impl<'a> ObserverReport<'a> {
+    /// The node's observation of a target, if it was made with the check that has this fingerprint.
+    pub fn found(&self, target: &Target, asked: u32) -> Option<Cow<'a, Observation>> {
+        if let Some(said) = self.observations.get(target) {
+            return (said.fingerprint == asked).then_some(Cow::Borrowed(said));
+        }
+        let (numbering, found_up) = self.found_up?;
+        let up = || Observation { seen: Finding::Up, reason: PASSED.into(), weight: None, since_unix_ms: 0, fingerprint: asked };
+        found_up.has(numbering?, target, asked).then(|| Cow::Owned(up()))
+    }
+
+    /// Whether the node is reachable and has finished a probe of any server.
+    fn has_results(&self) -> bool {
+        self.live && (!self.observations.is_empty() || self.found_up.is_some_and(|(_, found_up)| !found_up.blocks.is_empty()))
+    }
+
+    /// False if the node's bitmap uses an unknown index. Only its failures are readable then.
+    pub fn is_understood(&self) -> bool {
+        self.found_up.is_none_or(|(numbering, found_up)| numbering.is_some() || found_up.blocks.is_empty())
+    }
+}
+
+/// The reports of all nodes.
+pub type ObserverReports<'a> = BTreeMap<&'a NodeName, ObserverReport<'a>>;
+
+/// The vote of one observer, or the self-report of the server's own agent.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Ballot<'a> {
+    /// True for the server's own agent, whose "down" is decisive by itself. For a process check,
+    /// which only that agent can run, its "up" is also required.
+    pub is_own: bool,
+    pub observer: NodeName,
+    /// True if the node is alive. An unreachable observer has no vote.
+    pub fresh: bool,
+    /// `None` until the observer has a first result for the current check.
+    pub observation: Option<Cow<'a, Observation>>,
+}
+
+/// Returns true if most of the other reachable, readable observers find the target up. `Suspect`
+/// counts as not up here: the first observer to notice a real failure is not at fault.
+pub fn others_find_up(me: &NodeName, heard: &ObserverReports<'_>, target: &Target, asked: u32) -> bool {
+    let others = heard.iter().filter(|(name, report)| **name != me && report.live && report.is_understood());
+    let (mut up, mut not_up) = (0, 0);
+    for observation in others.filter_map(|(_, report)| report.found(target, asked)) {
+        match observation.seen {
+            Finding::Up => up += 1,
+            Finding::Suspect | Finding::Down => not_up += 1,
+            Finding::Unable | Finding::Late => {}
+        }
+    }
+    up > not_up
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum VoteOutcome {
+    /// A majority of the observers that can run the check agrees.
+    Decided(Verdict),
+    /// No majority agrees: the last verdict stays.
+    Undecided,
+}
+
+/// Counts the ballots of all observers that can run the check, including unreachable ones.
+///
+/// The majority is of all ballots that [count](Ballot::counts), so a leader that reaches few
+/// observers decides nothing until the others are [lost](LostObservers). `Suspect` is a vote for
+/// up, because `fall` has not been reached yet.
+///
+/// The server's own agent can mark it down alone. If that agent has a ballot but no vote (a process
+/// check), the server cannot be marked up.
+pub fn decide(ballots: &[Ballot<'_>]) -> VoteOutcome {
+    let majority = ballots.iter().filter(|ballot| ballot.counts()).count() / 2 + 1;
+    let votes = |verdict: Verdict| ballots.iter().filter(|ballot| ballot.counts() && ballot.vote() == Some(verdict)).count();
+    let is_admitted = ballots.iter().any(|ballot| ballot.is_own && ballot.vote() == Some(Verdict::Down));
+    let is_confirmed = ballots.iter().all(|ballot| !ballot.is_own || ballot.vote() == Some(Verdict::Up));
+    if is_admitted || votes(Verdict::Down) >= majority {
+        VoteOutcome::Decided(Verdict::Down)
+    } else if is_confirmed && votes(Verdict::Up) >= majority {
+        VoteOutcome::Decided(Verdict::Up)
+    } else {
+        VoteOutcome::Undecided
+    }
+}
+
+impl Ballot<'_> {
+    /// Returns true if this ballot counts toward the total. The server's own agent and observers
+    /// that cannot run the check do not. An unreachable observer always counts, since its last
+    /// report may have been "no route" just before it was cut off.
+    pub fn counts(&self) -> bool {
+        let cannot_ask = self.fresh && self.observation.as_ref().is_some_and(|said| said.seen == Finding::Unable);
+        !self.is_own && !cannot_ask
+    }
+
+    /// The verdict voted for. `None` if the observer is unreachable, unable, late or has no result
+    /// yet.
+    pub fn vote(&self) -> Option<Verdict> {
+        let observation = self.observation.as_ref().filter(|_| self.fresh)?;
+        match observation.seen {
+            Finding::Up | Finding::Suspect => Some(Verdict::Up),
+            Finding::Down => Some(Verdict::Down),
+            Finding::Unable | Finding::Late => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,184 @@
+//! Flap damping: delays the return of a server that keeps going up and down, since every removal
+//! costs client connections.
+
+use super::{fingerprint::asked_of, summary::held_back_reason};
+use crate::{shared::Shared, ServiceName, state::{ClusterState, Target, Verdict, VerdictChange, VerdictReason, Verdicts}};
+use lvs_base::clock::BootInstant;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+/// Verdict changes within this window count as flaps.
+const WINDOW: Duration = Duration::from_secs(60);
+/// Required uptime before a server returns, by the number of verdict changes in the window. Removal
+/// is never delayed, so the counts are odd. At three changes the server has already returned once
+/// without delay.
+const STEADY: [(usize, Duration); 3] = [(7, WINDOW), (5, Duration::from_secs(30)), (3, Duration::from_secs(10))];
+/// Interval at which the reason of a damped server that is down is re-evaluated.
+const RELOOK: Duration = Duration::from_secs(5);
+
+/// Recent verdict changes. Every node tracks them, so that a new leader has the history.
+#[derive(Debug, Default)]
+pub struct Damping {
+    seen: Option<Shared<Verdicts>>,
+    revision: u64,
+    changes: BTreeMap<Target, Changes>,
+    /// Time since which a majority has found each damped server up.
+    up_since: BTreeMap<Target, BootInstant>,
+}
+
+/// Verdict changes of one server under its current check. Editing the check resets them, so that
+/// fixing a wrong check restores its servers at once.
+#[derive(Debug)]
+struct Changes {
+    asked: Option<u32>,
+    at: Vec<BootInstant>,
+}
+
+impl Damping {
+    /// Records the verdict changes since the last call. A server's first verdict does not count.
+    pub fn note(&mut self, state: &ClusterState, now: BootInstant) {
+        if std::mem::replace(&mut self.revision, state.revision) != state.revision {
+            self.changes.retain(|target, changes| changes.asked == asked_of(state, target));
+        }
+        let verdicts = &state.verdicts;
+        let former = self.seen.replace(verdicts.clone()).filter(|former| !former.is_same(verdicts));
+        for (target, (verdict, _)) in former.iter().flat_map(|_| verdicts.iter()) {
+            if former.as_ref().and_then(|former| former.get(target)).is_some_and(|(before, _)| before != verdict) {
+                let changes = self.changes.entry(target.clone());
+                changes.or_insert_with(|| Changes { asked: asked_of(state, target), at: Vec::new() }).at.push(now);
+            }
+        }
+        self.changes.retain(|_, changes| {
+            changes.at.retain(|at| now.saturating_since(*at) < WINDOW);
+            !changes.at.is_empty()
+        });
+    }
+
+    /// Returns true if `change` would restore a flapping server.
+    pub fn delays(&self, change: &VerdictChange) -> bool {
+        change.to == Verdict::Up && self.required_uptime(&change.target).is_some()
+    }
+
+    /// The time for which a server must be up before it returns; `None` unless it is flapping.
+    fn required_uptime(&self, target: &Target) -> Option<Duration> {
+        let times = self.changes.get(target).map_or(0, |changes| changes.at.len());
+        STEADY.into_iter().find(|(changes, _)| times >= *changes).map(|(_, steady)| steady)
+    }
+
+    /// Returns the changes of `due` that may be committed now, and the time at which others may be.
+    /// A server that is held back gets a new reason, once. Servers of the `short` pools are not held
+    /// back, since clients would get a dead server or the sorry server instead.
+    pub fn admit(
+        &mut self,
+        due: Vec<VerdictChange>,
+        verdicts: &Shared<Verdicts>,
+        short: &BTreeSet<ServiceName>,
+        now: BootInstant,
+    ) -> (Vec<VerdictChange>, Option<BootInstant>) {
+        let rising: BTreeSet<&Target> =
+            due.iter().filter(|change| change.to == Verdict::Up).map(|change| &change.target).collect();
+        self.up_since.retain(|target, _| rising.contains(target));
+        let (mut again, mut admitted) = (None::<BootInstant>, Vec::new());
+        for change in due {
+            let stands = verdicts.get(&change.target);
+            let steady = self.required_uptime(&change.target);
+            let until = match (change.to, steady) {
+                (_, None) => None,
+                (Verdict::Up, Some(_)) if short.contains(&change.target.service) => None,
+                (Verdict::Up, Some(steady)) => Some(*self.up_since.entry(change.target.clone()).or_insert(now) + steady),
+                // Already out of rotation; its reason would otherwise change with every flap.
+                (Verdict::Down, Some(_)) => stands.filter(|(verdict, _)| *verdict == Verdict::Down).map(|_| now + RELOOK),
+            };
+            let Some(until) = until.filter(|until| *until > now) else {
+                admitted.push(change);
+                continue;
+            };
+            again = Some(again.map_or(until, |again| again.min(until)));
+            if change.to == Verdict::Up && stands.is_none_or(|(_, why)| why.held_back.is_none()) {
+                let text = held_back_reason(steady.unwrap_or_default(), &change.why.text);
+                let why = VerdictReason { held_back: steady, ..VerdictReason::from(text) };
+                admitted.push(VerdictChange { to: Verdict::Down, why, ..change });
+            }
+        }
+        (admitted, again)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{CheckKind, state::fixture::{cluster, target, verdict_change}};
+    use proptest::prelude::*;
+
+    /// Feeds one result per second and returns the verdict changes. The check is edited at second
+    /// `edited_at`.
+    fn changes(found: impl Iterator<Item = bool>, mended: Option<u64>) -> Vec<(u64, Verdict)> {
+        let (mut damping, mut state) = (Damping::default(), cluster());
+        let target = target("http", "r1");
+        state.verdicts = BTreeMap::from([(target.clone(), (Verdict::Up, Shared::default()))]).into();
+        let mut changed = Vec::new();
+        for (second, is_up) in (0..).zip(found) {
+            let now = BootInstant::from_boot(Duration::from_secs(1000 + second));
+            if mended == Some(second) {
+                state.revision += 1;
+                state.rules.services.values_mut().for_each(|service| service.check.as_mut().unwrap().kind = CheckKind::Ping);
+            }
+            damping.note(&state, now);
+            let to = if is_up { Verdict::Up } else { Verdict::Down };
+            let stands = state.verdicts[&target].0;
+            let due = (stands != to).then(|| verdict_change("http", "r1", to, "votes"));
+            for VerdictChange { target, to, why } in
+                damping.admit(due.into_iter().collect(), &state.verdicts, &BTreeSet::new(), now).0
+            {
+                changed.extend((to != stands).then_some((second, to)));
+                state.verdicts.insert(target, (to, why.into()));
+            }
+        }
+        changed
+    }
+
+    #[test]
+    fn flapping_server_stays_out_until_stable() {
+        use Verdict::{Down, Up};
+        assert_eq!(changes((0..60).map(|second| !(10..20).contains(&second)), None), [(10, Down), (20, Up)]);
+        let restarted_twice = changes((0..60).map(|second| !(10..12).contains(&second) && !(20..22).contains(&second)), None);
+        assert_eq!(restarted_twice, [(10, Down), (12, Up), (20, Down), (32, Up)]);
+        let flapping = changes((0..60).map(|second| second >= 50 || second / 2 % 2 == 0), None);
+        assert_eq!(flapping, [(2, Down), (4, Up), (6, Down), (58, Up)]);
+    }
+
+    #[test]
+    fn reason_states_required_uptime() {
+        let (mut damping, mut state) = (Damping::default(), cluster());
+        let (target, now) = (target("http", "r1"), BootInstant::from_boot(Duration::from_secs(1000)));
+        state.verdicts = BTreeMap::from([(target.clone(), (Verdict::Up, Shared::default()))]).into();
+        let told = [Verdict::Down, Verdict::Up, Verdict::Down, Verdict::Up].map(|to| {
+            damping.note(&state, now);
+            let due = vec![verdict_change("http", "r1", to, "votes")];
+            for VerdictChange { target, to, why } in damping.admit(due, &state.verdicts, &BTreeSet::new(), now).0 {
+                state.verdicts.insert(target, (to, why.into()));
+            }
+            state.verdicts[&target].1.held_back
+        });
+        assert_eq!(told, [None, None, None, Some(Duration::from_secs(10))]);
+    }
+
+    #[test]
+    fn editing_the_check_ends_damping() {
+        let changed = changes((0..60).map(|second| second >= 30 || second / 2 % 2 == 0), Some(31));
+        assert_eq!(changed.last(), Some(&(31, Verdict::Up)));
+    }
+
+    proptest! {
+        #[test]
+        fn changes_are_bounded_and_last_result_wins(mut found in prop::collection::vec(any::<bool>(), 1..300), last: bool) {
+            found.extend([last; 130]);
+            let changed = changes(found.into_iter(), None);
+            prop_assert!(changed.windows(9).all(|some| some[8].0 - some[0].0 >= WINDOW.as_secs()), "{changed:?}");
+            let end = changed.last().map_or(Verdict::Up, |(_, to)| *to);
+            prop_assert_eq!(end == Verdict::Up, last);
+        }
+    }
+}

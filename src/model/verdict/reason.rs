@@ -1,0 +1,213 @@
+//! The typed reason for a probe's result, and its rendering as text.
+
+use std::{fmt, sync::Arc};
+
+/// The reason for a probe's result. Cheap to clone, since many servers have the same one.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct Reason(Arc<Cause>);
+
+/// The content of a [`Reason`].
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub enum Cause {
+    /// The check passed, with a summary of the response such as `200`.
+    Passed(String),
+    /// The server responded, but not as the check requires. The protocol supplies the detail.
+    BadResponse(String),
+    /// The check timed out.
+    Timeout {
+        after_ms: u128,
+        /// The step that did not finish, with its leading separator.
+        detail: String,
+    },
+    /// The server sent a reset instead of accepting the connection.
+    Refused,
+    /// The server reset an open connection.
+    Reset,
+    /// A datagram was answered with ICMP "port unreachable".
+    PortUnreachable,
+    /// The server's address did not resolve, or a router reported it unreachable.
+    HostUnreachable,
+    /// A router reported the network unreachable.
+    NetworkUnreachable,
+    /// The kernel gave up on the connection attempt.
+    ConnectTimeout,
+    /// This node has no route to the server, so nothing was sent.
+    NoRoute,
+    /// This node lacked a resource for the moment, so no probe was made.
+    Skipped(String),
+    /// The check passed, but the server's certificate expires within the check's `expiry`.
+    Certificate(CertificateEnd),
+    /// The check passed, but NAT responses do not return through this director.
+    NoReturnPath,
+    /// Text from outside: a script, a file, the operating system or the server's own agent.
+    Text(String),
+    /// A reason received by gossip, possibly truncated. The notes are transmitted separately.
+    Gossiped(String, Notes),
+    /// The reason of one check or request among several.
+    Labelled(String, Reason),
+    /// A passed probe with its duration in milliseconds.
+    PassedIn(Reason, u128),
+    /// A slow failure with its duration in milliseconds.
+    FailedAfter(Reason, u128),
+    /// Several reasons together.
+    All(Vec<Reason>),
+}
+
+/// Warnings about a server that passes its check.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct Notes {
+    /// The earliest expiry among the certificates that expire soon.
+    pub certificate: Option<CertificateEnd>,
+    /// See [`Cause::NoReturnPath`].
+    pub no_return_path: bool,
+}
+
+/// A certificate's expiry, in whole days because every change is gossiped.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub enum CertificateEnd {
+    /// Expired, or not valid yet.
+    Invalid,
+    /// Valid for this many more days.
+    InDays(i64),
+}
+
+impl Reason {
+    pub fn cause(&self) -> &Cause {
+        &self.0
+    }
+
+    /// Prefixes the name of the check or request that gave this reason.
+    pub fn labelled(self, label: impl Into<String>) -> Self {
+        Cause::Labelled(label.into(), self).into()
+    }
+
+    /// The innermost causes, without labels and durations.
+    pub fn causes(&self) -> Vec<&Cause> {
+        match self.cause() {
+            Cause::Labelled(_, inner) | Cause::PassedIn(inner, _) | Cause::FailedAfter(inner, _) => inner.causes(),
+            Cause::All(reasons) => reasons.iter().flat_map(Self::causes).collect(),
+            cause => vec![cause],
+        }
+    }
+
+    /// The warnings in this reason.
+    pub fn notes(&self) -> Notes {
+        match self.cause() {
+            Cause::Certificate(end) => Notes { certificate: Some(*end), no_return_path: false },
+            Cause::NoReturnPath => Notes { certificate: None, no_return_path: true },
+            Cause::Gossiped(_, notes) => *notes,
+            Cause::Labelled(_, inner) | Cause::PassedIn(inner, _) | Cause::FailedAfter(inner, _) => inner.notes(),
+            Cause::All(reasons) => reasons.iter().map(Self::notes).fold(Notes::default(), Notes::merge),
+            _ => Notes::default(),
+        }
+    }
+}
+
+impl Notes {
+    pub fn is_empty(self) -> bool {
+        self == Self::default()
+    }
+
+    /// Combines the warnings of both.
+    pub fn merge(self, other: Self) -> Self {
+        Self {
+            certificate: self.certificate.into_iter().chain(other.certificate).min(),
+            no_return_path: self.no_return_path || other.no_return_path,
+        }
+    }
+}
+
+impl From<Cause> for Reason {
+    fn from(cause: Cause) -> Self {
+        Self(Arc::new(cause))
+    }
+}
+
+impl From<String> for Reason {
+    fn from(text: String) -> Self {
+        Cause::Text(text).into()
+    }
+}
+
+impl From<&str> for Reason {
+    fn from(text: &str) -> Self {
+        text.to_owned().into()
+    }
+}
+
+impl FromIterator<Reason> for Reason {
+    fn from_iter<I: IntoIterator<Item = Reason>>(reasons: I) -> Self {
+        match <[Reason; 1]>::try_from(Vec::from_iter(reasons)) {
+            Ok([only]) => only,
+            Err(several) => Cause::All(several).into(),
+        }
+    }
+}
+
+impl fmt::Display for Reason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.cause() {
+            Cause::Passed(text) | Cause::BadResponse(text) | Cause::Text(text) | Cause::Gossiped(text, _) => f.write_str(text),
+            Cause::Timeout { after_ms, detail } => write!(f, "timeout after {after_ms} ms{detail}"),
+            Cause::Refused => f.write_str("connection refused"),
+            Cause::Reset => f.write_str("connection reset"),
+            Cause::PortUnreachable => f.write_str("port unreachable"),
+            Cause::HostUnreachable => f.write_str("host unreachable"),
+            Cause::NetworkUnreachable => f.write_str("network unreachable"),
+            Cause::ConnectTimeout => f.write_str("connection timed out"),
+            Cause::NoRoute => f.write_str("no route from this node"),
+            Cause::Skipped(why) => write!(f, "probe skipped: {why}"),
+            Cause::Certificate(end) => write!(f, "certificate {end}"),
+            Cause::NoReturnPath => f.write_str("NAT responses do not return through this director"),
+            Cause::Labelled(label, inner) => write!(f, "{label}: {inner}"),
+            Cause::PassedIn(inner, ms) => write!(f, "{inner} in {ms} ms"),
+            Cause::FailedAfter(inner, ms) => write!(f, "{inner} (after {ms} ms)"),
+            Cause::All(reasons) => {
+                reasons.iter().enumerate().try_for_each(|(nth, reason)| write!(f, "{}{reason}", if nth == 0 { "" } else { "; " }))
+            }
+        }
+    }
+}
+
+impl fmt::Display for CertificateEnd {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Invalid => f.write_str("has expired or is not valid yet"),
+            Self::InDays(days) => write!(f, "expires in {days} days"),
+        }
+    }
+}
+
+/// Lets tests compare a reason with its text.
+#[cfg(any(test, feature = "testing"))]
+impl PartialEq<&str> for Reason {
+    fn eq(&self, text: &&str) -> bool {
+        format!("{self}") == *text
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ending(days: i64) -> Reason {
+        [Cause::Passed("200".to_owned()), Cause::Certificate(CertificateEnd::InDays(days))]
+            .map(Reason::from)
+            .into_iter()
+            .collect()
+    }
+
+    #[test]
+    fn nested_reasons_render_and_keep_the_earliest_certificate() {
+        let checks = [ending(20).labelled("a"), Reason::from(Cause::PassedIn(ending(3), 7)).labelled("b")];
+        let reason: Reason = checks.into_iter().collect();
+        assert_eq!(reason, "a: 200; certificate expires in 20 days; b: 200; certificate expires in 3 days in 7 ms");
+        assert_eq!(reason.notes(), Notes { certificate: Some(CertificateEnd::InDays(3)), no_return_path: false });
+    }
+
+    #[test]
+    fn server_text_cannot_pose_as_a_note() {
+        let echoed = Reason::from(Cause::BadResponse(format!("{} in 1 ms; {}", ending(3), Reason::from(Cause::NoRoute))));
+        assert!(echoed.notes().is_empty() && !echoed.causes().contains(&&Cause::NoRoute));
+    }
+}

@@ -1,0 +1,217 @@
+//! Per-peer datagram state: its session, the replay window and the last message sent to it.
+
+use super::{
+    cipher::Cipher,
+    header::{Form, Header},
+    refusal::Rejected,
+    session_key::Shared,
+    size::PUBLIC_BYTES,
+    window::Window,
+};
+use lvs_base::clock::BootInstant;
+use lvs_model::{KeyId, PublicKey, state::security::MAX_KEYS};
+use std::{
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
+
+/// Burst of notices per peer. One more is allowed every [`NOTICE_EVERY`].
+const NOTICES: u32 = 10;
+const NOTICE_EVERY: Duration = Duration::from_millis(100);
+
+/// A socket address in canonical form: no IPv4-mapped IPv6, no flow label.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct Place(IpAddr, u16);
+
+impl From<SocketAddr> for Place {
+    fn from(addr: SocketAddr) -> Self {
+        Self(addr.ip().to_canonical(), addr.port())
+    }
+}
+
+/// State of one peer, bounded in size.
+pub(super) struct Peer {
+    pub place: Place,
+    pub key: PublicKey,
+    /// The latest authenticated session. Session numbers only increase.
+    pub session: Option<Session>,
+    last: Option<LastSaid>,
+    notices: Budget,
+}
+
+/// A peer's session and the secrets shared with it.
+pub(super) struct Session {
+    /// Never 0.
+    pub number: u64,
+    /// The peer's X25519 public key.
+    pub public: [u8; PUBLIC_BYTES],
+    shared: Shared,
+    window: Window,
+    /// The peer's latest datagram named this node's current session, so it has our session key.
+    knows_us: bool,
+    /// Derived on demand, per ring key.
+    ciphers: Vec<(KeyId, Pair)>,
+}
+
+/// The ciphers for both directions.
+pub(super) struct Pair {
+    pub to_it: Cipher,
+    pub from_it: Cipher,
+}
+
+/// The last message sent, kept for retransmission.
+struct LastSaid {
+    body: Vec<u8>,
+    to_session: u64,
+    form: Form,
+}
+
+impl Session {
+    /// Creates a session from an authenticated datagram.
+    pub fn new(number: u64, public: [u8; PUBLIC_BYTES], shared: Shared) -> Self {
+        let (window, knows_us, ciphers) = Default::default();
+        Self { number, public, shared, window, knows_us, ciphers }
+    }
+
+    /// Records an authenticated datagram and whether it named this node's current session. The
+    /// highest sequence number wins.
+    pub fn heard(&mut self, sequence: u64, for_us: bool) {
+        if self.window.is_latest(sequence) {
+            self.knows_us = for_us;
+        }
+        self.window.mark(sequence);
+    }
+
+    /// Returns the ciphers for a ring key, calling `derive` on first use.
+    pub fn ciphers(&mut self, key: KeyId, derive: impl FnOnce(&Shared) -> Pair) -> &Pair {
+        let known = self.ciphers.iter().position(|(id, _)| *id == key).unwrap_or_else(|| {
+            if self.ciphers.len() >= MAX_KEYS {
+                self.ciphers.clear();
+            }
+            self.ciphers.push((key, derive(&self.shared)));
+            self.ciphers.len() - 1
+        });
+        &self.ciphers[known].1
+    }
+}
+
+impl Peer {
+    pub fn new(place: Place, key: PublicKey) -> Self {
+        Self { place, key, session: None, last: None, notices: Budget::default() }
+    }
+
+    /// The current session number, or 0 before the first datagram.
+    pub fn session(&self) -> u64 {
+        self.session.as_ref().map_or(0, |session| session.number)
+    }
+
+    /// Rejects replays before decryption, so that a flood of recorded datagrams is cheap.
+    ///
+    /// # Errors
+    /// The datagram is from an old session or was already received.
+    pub fn may_be_new(&self, header: &Header) -> Result<(), Rejected> {
+        match &self.session {
+            Some(present) if header.session < present.number => Err(Rejected::OldSession(header.sender)),
+            Some(present) if header.session == present.number && !present.window.is_new(header.sequence) => {
+                Err(Rejected::Replayed(header.sender))
+            }
+            // 0 means "unknown" and is never a real session.
+            None if header.session == 0 => Err(Rejected::OldSession(header.sender)),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// True if the datagram is newer than all received from this peer.
+    pub fn is_latest(&self, header: &Header) -> bool {
+        self.session.as_ref().is_none_or(|present| {
+            header.session > present.number || (header.session == present.number && present.window.is_latest(header.sequence))
+        })
+    }
+
+    /// The form to use for the next message.
+    pub fn form(&self) -> Form {
+        if self.session.as_ref().is_some_and(|session| session.knows_us) { Form::Paired } else { Form::Signed }
+    }
+
+    /// Drops cached ciphers after the key ring has changed.
+    pub fn forget_ciphers(&mut self) {
+        self.session.iter_mut().for_each(|session| session.ciphers.clear());
+    }
+
+    /// Keeps a sent message for retransmission.
+    pub fn said(&mut self, said: &[u8], form: Form) {
+        let to_session = self.session();
+        let last = self.last.get_or_insert_with(|| LastSaid { body: Vec::new(), to_session, form });
+        (last.to_session, last.form) = (to_session, form);
+        last.body.clear();
+        last.body.extend_from_slice(said);
+    }
+
+    /// After a notice, returns the last message if the peer cannot have read it: it was for an
+    /// earlier session, or used a pair key that the peer lacks. It is returned once, and must be
+    /// resent in signed form.
+    pub fn missed(&mut self) -> Option<&[u8]> {
+        let present = self.session.as_ref()?;
+        let unread = |last: &LastSaid| last.form == Form::Paired && !present.knows_us;
+        let last = self.last.as_mut().filter(|last| last.to_session != present.number || unread(last))?;
+        (last.to_session, last.form) = (present.number, Form::Signed);
+        Some(&last.body)
+    }
+
+    /// Takes one notice from the rate limit.
+    pub fn may_notify(&mut self, now: BootInstant) -> bool {
+        self.notices.take(now)
+    }
+}
+
+/// A token bucket.
+#[derive(Clone, Copy)]
+struct Budget {
+    left: u32,
+    since: BootInstant,
+}
+
+impl Default for Budget {
+    fn default() -> Self {
+        Self { left: NOTICES, since: BootInstant::default() }
+    }
+}
+
+impl Budget {
+    fn take(&mut self, now: BootInstant) -> bool {
+        if self.left == NOTICES {
+            self.since = now;
+        }
+        let gained = (now - self.since).as_millis() / NOTICE_EVERY.as_millis();
+        let gained = u32::try_from(gained).unwrap_or(NOTICES).min(NOTICES - self.left);
+        self.left += gained;
+        self.since = if self.left == NOTICES { now } else { self.since + NOTICE_EVERY * gained };
+        let allowed = self.left > 0;
+        self.left = self.left.saturating_sub(1);
+        allowed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn notices_allow_burst_of_ten_then_ten_per_second() {
+        let at = |millis| BootInstant::from_boot(Duration::from_millis(millis));
+        let mut budget = Budget::default();
+        let count = |budget: &mut Budget, now| (0..100).filter(|_| budget.take(now)).count();
+        assert_eq!(count(&mut budget, at(5000)), 10);
+        assert_eq!(count(&mut budget, at(5099)), 0);
+        assert_eq!(count(&mut budget, at(5100)), 1);
+        assert_eq!((5101..=6100).filter(|now| budget.take(at(*now))).count(), 10);
+        assert_eq!(count(&mut budget, at(60_000)), 10);
+    }
+
+    #[test]
+    fn ipv4_mapped_address_is_canonicalised() {
+        let place = |text: &str| Place::from(text.parse::<SocketAddr>().unwrap());
+        assert_eq!(place("[::ffff:192.0.2.1]:7400"), place("192.0.2.1:7400"));
+        assert_ne!(place("192.0.2.1:7401"), place("192.0.2.1:7400"));
+    }
+}

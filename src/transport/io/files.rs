@@ -1,0 +1,268 @@
+//! Keys and certificates in the data directory, written atomically with mode 0600.
+//!
+//! | file | content |
+//! |---|---|
+//! | `node.key` | this node's Ed25519 key, PKCS#8 PEM |
+//! | `node.crt` | its certificate, followed by the issuing CA's, PEM |
+//! | `trusted.crt` | trusted CAs, PEM |
+//! | `ahead.crt` | CAs adopted through a join token but not yet in the local replicated state, PEM |
+//! | `ca-FINGERPRINT.key` | on directors, a CA's private key, PKCS#8 PEM; named by the first 16 digits of its certificate's SHA-256 |
+//! | `session-gossip`, `session-guard` | a number that increases at every start |
+//!
+//! A private key that other users can access is rejected. All functions block; the files are small
+//! and used only at startup and during rotations.
+
+mod external;
+pub mod pem;
+mod store;
+
+pub use external::{ChainAndKey, external, external_authorities};
+
+use lvs_base::io::durable::{self, FileFault};
+use crate::{authority::Authority, node_key::NodeKey};
+use lvs_model::Fingerprint;
+use std::{
+    ffi::OsStr,
+    fs, io,
+    path::{Path, PathBuf},
+};
+use zeroize::Zeroizing;
+
+const NODE_KEY: &str = "node.key";
+const CERTIFICATE: &str = "node.crt";
+const TRUSTED: &str = "trusted.crt";
+const AHEAD: &str = "ahead.crt";
+/// The Raft log.
+pub const RAFT_LOG: &str = "raft.redb";
+/// The Raft log as it was before the last recovery or resync replaced it.
+pub const REPLACED_RAFT_LOG: &str = "raft.redb.replaced";
+/// This node's cluster and node ID.
+pub const IDENTITY: &str = "identity.json";
+/// This node's last registered address.
+pub const ADDRESS: &str = "address";
+/// Marks this machine as a clone of the node at the address in the file.
+pub const CLONE_MARKER: &str = "clone-of";
+const SESSION: &str = "session-";
+const SESSIONS: [&str; 2] = ["gossip", "guard"];
+
+const NEW_KEY: &str = "restore it from a backup; or stop the agent, move it, node.crt, identity.json and raft.redb out of the data directory, start the agent, and run `lvs-agent join SEED --token T` with a token for all of the node's roles";
+const NEW_CERTIFICATE: &str = "remove it and restart lvs-agent, which then requests a new certificate";
+const NEW_TRUST: &str = "remove it and restart lvs-agent, which restores the CAs from the cluster state; if that fails, run `lvs-agent join SEED --token TOKEN`";
+const NEW_AHEAD: &str =
+    "remove it; if `lvs-agent status` then reports that no member trusts this node, run `lvs-agent join SEED --token TOKEN` again";
+const NEW_AUTHORITY: &str =
+    "remove it and restart lvs-agent, which fetches it from another director; if no director has it, run `lvs-agent ca rotate`";
+const NEW_SESSION: &str = "check this machine's clock, then remove the file; numbering resumes from the current time";
+
+/// Errors accessing a file in the data directory.
+#[derive(Debug, thiserror::Error)]
+pub enum FileError {
+    #[error("cannot {doing} {}", path.display())]
+    Io {
+        path: PathBuf,
+        /// The failed operation: read, write or remove.
+        doing: &'static str,
+        #[source]
+        source: io::Error,
+    },
+    #[error("{} is damaged: {why}; {hint}", path.display())]
+    Damaged {
+        path: PathBuf,
+        why: String,
+        /// The next step for the operator.
+        hint: &'static str,
+    },
+    /// Other users can read a private key of this node.
+    #[error(
+        "{} can be read by other users (mode {mode:04o}): run `chmod 600` on it and restart lvs-agent; if the key may have leaked, also {}",
+        path.display(),
+        replacing(path)
+    )]
+    Exposed {
+        path: PathBuf,
+        mode: u32,
+    },
+    /// A file named in `[tls]` is invalid.
+    #[error("{} cannot be used: {why}; {hint}", path.display())]
+    Unsuitable {
+        path: PathBuf,
+        why: String,
+        /// The next step for the operator.
+        hint: String,
+    },
+}
+
+impl From<FileFault> for FileError {
+    fn from(fault: FileFault) -> Self {
+        let FileFault { doing, path, source } = fault;
+        FileError::Io { path, doing, source }
+    }
+}
+
+/// Advice on revoking a key that may have leaked.
+fn replacing(path: &Path) -> &'static str {
+    if path.file_name().is_some_and(|name| name == NODE_KEY) {
+        "run `lvs-agent leave` and join again with a token"
+    } else {
+        "run `lvs-agent ca rotate` on a director"
+    }
+}
+
+/// Loads the node key, generating and storing one if none exists.
+///
+/// # Errors
+/// [`FileError`]. A damaged key is never replaced, because the cluster would not recognise the new
+/// one.
+pub fn node_key(data_dir: &Path) -> Result<NodeKey, FileError> {
+    let path = data_dir.join(NODE_KEY);
+    let Some(text) = store::read_secret(&path)? else {
+        let key = NodeKey::generate();
+        durable::write(&path, &pem::encode(pem::PRIVATE_KEY, &[key.pkcs8()]))?;
+        return Ok(key);
+    };
+    let damaged = |why: &str| FileError::Damaged { path: path.clone(), why: why.to_owned(), hint: NEW_KEY };
+    let der = pem::decode_secret(&text).ok_or_else(|| damaged("it contains no PEM private key"))?;
+    NodeKey::from_pkcs8(&der).map_err(|error| damaged(&error.to_string()))
+}
+
+/// Loads the node's certificate chain (DER, leaf first), if it has one.
+pub fn certificate(data_dir: &Path) -> Result<Option<Vec<Vec<u8>>>, FileError> {
+    certificates(&data_dir.join(CERTIFICATE), NEW_CERTIFICATE)
+}
+
+/// Stores the node's certificate chain.
+pub fn save_certificate(data_dir: &Path, chain: &[Vec<u8>]) -> Result<(), FileError> {
+    Ok(durable::write(&data_dir.join(CERTIFICATE), &pem::encode(pem::CERTIFICATE, chain))?)
+}
+
+/// Loads the trusted CAs (DER). Empty if none are stored.
+pub fn trusted(data_dir: &Path) -> Result<Vec<Vec<u8>>, FileError> {
+    Ok(certificates(&data_dir.join(TRUSTED), NEW_TRUST)?.unwrap_or_default())
+}
+
+/// Stores the trusted CAs.
+pub fn save_trusted(data_dir: &Path, authorities: &[Vec<u8>]) -> Result<(), FileError> {
+    save_authorities(&data_dir.join(TRUSTED), authorities)
+}
+
+/// Loads the CAs (DER) that were adopted through a join token and are not yet in the local
+/// replicated state.
+pub fn ahead(data_dir: &Path) -> Result<Vec<Vec<u8>>, FileError> {
+    Ok(certificates(&data_dir.join(AHEAD), NEW_AHEAD)?.unwrap_or_default())
+}
+
+/// Stores the adopted CAs.
+pub fn save_ahead(data_dir: &Path, authorities: &[Vec<u8>]) -> Result<(), FileError> {
+    save_authorities(&data_dir.join(AHEAD), authorities)
+}
+
+fn save_authorities(path: &Path, authorities: &[Vec<u8>]) -> Result<(), FileError> {
+    match authorities {
+        // An empty file would be reported as damaged.
+        [] => durable::remove(path)?,
+        _ => durable::write(path, &pem::encode(pem::CERTIFICATE, authorities))?,
+    }
+    Ok(())
+}
+
+/// Loads the CA for this certificate (DER), if its private key is stored here.
+///
+/// # Errors
+/// [`FileError`], also if the key belongs to another CA.
+pub fn authority(data_dir: &Path, certificate: &[u8]) -> Result<Option<Authority>, FileError> {
+    let path = data_dir.join(authority_file(&crate::fingerprint::fingerprint(certificate)));
+    let Some(text) = store::read_secret(&path)? else { return Ok(None) };
+    let damaged = |why: String| FileError::Damaged { path: path.clone(), why, hint: NEW_AUTHORITY };
+    let der = pem::decode_secret(&text).ok_or_else(|| damaged("it contains no PEM private key".to_owned()))?;
+    Authority::from_parts(certificate, &der).map(Some).map_err(|error| damaged(error.to_string()))
+}
+
+/// Stores a CA's private key.
+pub fn save_authority(data_dir: &Path, authority: &Authority) -> Result<(), FileError> {
+    let path = data_dir.join(authority_file(&authority.fingerprint()));
+    Ok(durable::write(&path, &pem::encode(pem::PRIVATE_KEY, &[authority.pkcs8()]))?)
+}
+
+/// Wipes the private keys of all CAs except those in `kept`.
+pub fn keep_authorities(data_dir: &Path, kept: &[Fingerprint]) -> Result<(), FileError> {
+    let kept: Vec<String> = kept.iter().map(authority_file).collect();
+    let listed = fs::read_dir(data_dir).and_then(Iterator::collect::<io::Result<Vec<_>>>);
+    for entry in listed.map_err(|source| FileError::Io { path: data_dir.to_owned(), doing: "read", source })? {
+        let name = entry.file_name();
+        if is_authority_file(&name) && !kept.iter().any(|kept| name == kept.as_str()) {
+            store::wipe(&entry.path())?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns a session number higher than all previous ones and than `unix_ms`. `which` is `gossip`
+/// or `guard`. The number is on disk before this returns, so it is never reused.
+///
+/// # Errors
+/// [`FileError`] if the previous number cannot be read, since a higher one cannot be guaranteed.
+pub fn next_session(data_dir: &Path, which: &str, unix_ms: u64) -> Result<u64, FileError> {
+    let path = data_dir.join(format!("{SESSION}{which}"));
+    let damaged = |why: &str| FileError::Damaged { path: path.clone(), why: why.to_owned(), hint: NEW_SESSION };
+    let last = match store::read(&path)? {
+        Some(bytes) => {
+            let text = std::str::from_utf8(&bytes).ok().and_then(|text| text.strip_suffix('\n'));
+            text.and_then(|text| text.parse().ok()).ok_or_else(|| damaged("it does not contain a number"))?
+        }
+        None => 0,
+    };
+    let next = unix_ms.max(last).checked_add(1).ok_or_else(|| damaged("the number cannot be incremented"))?;
+    durable::write(&path, format!("{next}\n").as_bytes())?;
+    Ok(next)
+}
+
+/// Builds a self-contained PEM bundle for a remote identity: private key, certificate, trusted CAs.
+pub fn bundle(key: &[u8], certificate: &[u8], authorities: &[Vec<u8>]) -> Zeroizing<String> {
+    let parts = [
+        pem::encode(pem::PRIVATE_KEY, &[key]),
+        pem::encode(pem::CERTIFICATE, &[certificate]),
+        pem::encode(pem::CERTIFICATE, authorities),
+    ];
+    // Allocate once, because reallocation would leave copies of the key in memory.
+    let mut text = Zeroizing::new(String::with_capacity(parts.iter().map(|part| part.len()).sum()));
+    for part in &parts {
+        text.push_str(std::str::from_utf8(part).expect("PEM is ASCII"));
+    }
+    text
+}
+
+/// Removes the node's credentials after it has left. Private keys are overwritten first, as far as
+/// the file system allows.
+///
+/// # Errors
+/// [`FileError::Io`]. Calling this again removes the remaining files.
+pub fn forget(data_dir: &Path) -> Result<(), FileError> {
+    keep_authorities(data_dir, &[])?;
+    store::wipe(&data_dir.join(NODE_KEY))?;
+    for file in [CERTIFICATE, TRUSTED, AHEAD, ADDRESS, CLONE_MARKER, REPLACED_RAFT_LOG] {
+        durable::remove(&data_dir.join(file))?;
+    }
+    for which in SESSIONS {
+        durable::remove(&data_dir.join(format!("{SESSION}{which}")))?;
+    }
+    Ok(())
+}
+
+fn authority_file(fingerprint: &Fingerprint) -> String {
+    format!("ca-{fingerprint}.key")
+}
+
+fn is_authority_file(name: &OsStr) -> bool {
+    name.to_str().is_some_and(|name| name.starts_with("ca-") && name.ends_with(".key"))
+}
+
+fn certificates(path: &Path, hint: &'static str) -> Result<Option<Vec<Vec<u8>>>, FileError> {
+    let Some(text) = store::read(path)? else { return Ok(None) };
+    match pem::certificates(&text) {
+        Some(found) if !found.is_empty() => Ok(Some(found)),
+        _ => Err(FileError::Damaged { path: path.to_owned(), why: "it contains no PEM certificates".to_owned(), hint }),
+    }
+}
+
+#[cfg(test)]
+mod tests;

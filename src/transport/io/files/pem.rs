@@ -1,0 +1,76 @@
+//! PEM (RFC 7468). Parsing is strict for the agent's own keys and lenient for other files.
+
+use data_encoding::BASE64;
+use rustls::pki_types::{
+    CertificateDer,
+    pem::{PemObject, SectionKind},
+};
+use zeroize::Zeroizing;
+
+pub const PRIVATE_KEY: &str = "PRIVATE KEY";
+pub const CERTIFICATE: &str = "CERTIFICATE";
+const LINE: usize = 64;
+
+/// Encodes consecutive sections into a buffer that is zeroed on drop, since they may be keys.
+pub fn encode<T: AsRef<[u8]>>(label: &str, sections: &[T]) -> Zeroizing<Vec<u8>> {
+    // Allocate once, because reallocation would leave copies of the key in memory.
+    let bytes = |der: &T| BASE64.encode_len(der.as_ref().len());
+    let room =
+        sections.iter().map(|der| bytes(der) + bytes(der) / LINE + 2 * (label.len() + "-----BEGIN -----\n".len()) + 1).sum();
+    let mut text = Zeroizing::new(Vec::with_capacity(room));
+    for der in sections {
+        let mut letters = Zeroizing::new(vec![0; bytes(der)]);
+        BASE64.encode_mut(der.as_ref(), &mut letters);
+        text.extend_from_slice(format!("-----BEGIN {label}-----\n").as_bytes());
+        for line in letters.chunks(LINE) {
+            text.extend_from_slice(line);
+            text.push(b'\n');
+        }
+        text.extend_from_slice(format!("-----END {label}-----\n").as_bytes());
+    }
+    text
+}
+
+/// Decodes a file with a single private key, as written by [`encode`].
+pub fn decode_secret(text: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
+    let body = text.trim_ascii().strip_prefix(b"-----BEGIN PRIVATE KEY-----")?.strip_suffix(b"-----END PRIVATE KEY-----")?;
+    let mut letters = Zeroizing::new(Vec::with_capacity(body.len()));
+    letters.extend(body.iter().copied().filter(|byte| !byte.is_ascii_whitespace()));
+    let mut der = Zeroizing::new(vec![0; BASE64.decode_len(letters.len()).ok()?]);
+    let length = BASE64.decode_mut(&letters, &mut der).ok()?;
+    der.truncate(length);
+    Some(der)
+}
+
+/// Returns all certificates, or `None` if the text is malformed. Other content is ignored.
+pub fn certificates(text: &[u8]) -> Option<Vec<Vec<u8>>> {
+    CertificateDer::pem_slice_iter(text).map(|der| der.ok().map(|der| der.to_vec())).collect()
+}
+
+/// The result of looking for an externally generated private key.
+pub enum ParsedKey {
+    /// PKCS#8, PKCS#1 or SEC1.
+    Key(Zeroizing<Vec<u8>>),
+    Encrypted,
+    /// The key is missing or malformed.
+    Nothing,
+}
+
+/// Accepts a private key section of any format.
+struct AnyKey(Zeroizing<Vec<u8>>);
+
+impl PemObject for AnyKey {
+    fn from_pem(kind: SectionKind, der: Vec<u8>) -> Option<Self> {
+        let der = Zeroizing::new(der);
+        matches!(kind, SectionKind::PrivateKey | SectionKind::RsaPrivateKey | SectionKind::EcPrivateKey).then_some(Self(der))
+    }
+}
+
+/// Returns the first private key in `text`.
+pub fn private_key(text: &[u8]) -> ParsedKey {
+    let encrypted = [&b"-----BEGIN ENCRYPTED PRIVATE KEY-----"[..], b"Proc-Type: 4,ENCRYPTED"];
+    if encrypted.iter().any(|mark| text.windows(mark.len()).any(|window| window == *mark)) {
+        return ParsedKey::Encrypted;
+    }
+    AnyKey::from_pem_slice(text).map_or(ParsedKey::Nothing, |key| ParsedKey::Key(key.0))
+}

@@ -1,0 +1,212 @@
+//! Checks that other guards' clocks run at the same rate as this node's, as leases assume
+//! (docs/internals/lease.md, "Clock rates").
+//!
+//! Every datagram carries the sender's clock, the last reading it received from the receiver, and
+//! the time of that receipt. Whatever the network delay, the receipt came after the echoed reading,
+//! and the sender's reading came before the datagram arrived. Two datagrams therefore bound the
+//! peer's rate from both sides.
+
+use lvs_base::clock::BootInstant;
+use lvs_model::NodeId;
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    time::Duration,
+};
+
+mod judge;
+
+use judge::Bounds;
+pub use judge::{OwnClock, Rate, percent};
+
+/// A rate is evaluated only if its bounds are within 0.2%.
+const UNCERTAIN_PPM: i64 = 2_000;
+/// Minimum time between two compared samples.
+const SHORTEST: Duration = Duration::from_secs(5);
+/// Maximum time between two compared samples.
+const LONGEST: Duration = Duration::from_secs(60);
+/// A peer's rate becomes unknown after this much silence. Lease requests are far more frequent.
+const SILENT: Duration = Duration::from_secs(15);
+/// One sample per second, the most precise, for two windows of [`MAX_WINDOW`].
+const MOST_SAMPLES: usize = 122;
+/// Fewer nodes than this exchange leases. Further peers are not compared.
+const MOST_PEERS: usize = 64;
+
+/// The timestamps in a lease datagram.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct ClockStamp {
+    /// The sender's boot-time clock, in nanoseconds.
+    pub read_ns: u64,
+    /// The last reading that the sender received from the receiver's current session, or 0.
+    pub heard_ns: u64,
+    /// The sender's clock when it received that reading.
+    pub heard_at_ns: u64,
+}
+
+impl ClockStamp {
+    /// Stamps a datagram sent at `now`. `echo` is the receiver's last reading and its arrival time.
+    pub fn new(now: BootInstant, heard: Option<(u64, BootInstant)>) -> Self {
+        let nanos = |at: BootInstant| u64::try_from(at.since_boot().as_nanos()).unwrap_or(u64::MAX);
+        let (heard_ns, heard_at_ns) = heard.map_or((0, 0), |(heard_ns, at)| (heard_ns, nanos(at)));
+        Self { read_ns: nanos(now), heard_ns, heard_at_ns }
+    }
+}
+
+/// Two readings of a peer's clock, each with a bound in local time.
+#[derive(Clone, Copy, Debug)]
+struct Sample {
+    /// The peer's clock when it received this node's reading.
+    earlier: Duration,
+    /// Local lower bound for `earlier`.
+    not_before: BootInstant,
+    /// The peer's clock when it sent the datagram.
+    read: Duration,
+    /// Local upper bound for `read`.
+    not_after: BootInstant,
+}
+
+impl Sample {
+    /// Approximate round-trip time.
+    fn width(&self) -> Duration {
+        (self.not_after - self.not_before).saturating_sub(self.read.saturating_sub(self.earlier))
+    }
+}
+
+#[derive(Clone, Debug)]
+struct Peer {
+    session: u64,
+    /// In chronological order.
+    samples: VecDeque<Sample>,
+    rate: Rate,
+}
+
+/// Clock rate estimates for all peers, and the resulting state of the local clock.
+#[derive(Clone, Debug)]
+pub struct ClockRates {
+    me: NodeId,
+    voters: BTreeSet<NodeId>,
+    peers: BTreeMap<NodeId, Peer>,
+    own: OwnClock,
+}
+
+impl ClockRates {
+    pub fn new(me: NodeId) -> Self {
+        Self { me, voters: BTreeSet::new(), peers: BTreeMap::new(), own: OwnClock::Good }
+    }
+
+    /// Only voters' clocks count when evaluating the local clock.
+    pub fn set_voters(&mut self, voters: BTreeSet<NodeId>) {
+        self.voters = voters;
+    }
+
+    /// Records a datagram's timestamps. Returns true if any assessment changed.
+    pub fn heard(&mut self, from: NodeId, session: u64, stamp: ClockStamp, now: BootInstant) -> bool {
+        let not_before = BootInstant::from_boot(Duration::from_nanos(stamp.heard_ns));
+        let is_known = self.peers.contains_key(&from) || self.peers.len() < MOST_PEERS;
+        let (earlier, read) = (Duration::from_nanos(stamp.heard_at_ns), Duration::from_nanos(stamp.read_ns));
+        if stamp.heard_ns == 0 || not_before > now || earlier > read || from == self.me || !is_known {
+            return false;
+        }
+        let sample = Sample { earlier, not_before, read, not_after: now };
+        let peer = self.peers.entry(from).or_insert_with(|| Peer::new(session));
+        peer.take(session, sample) && self.judge(now)
+    }
+
+    pub fn own(&self) -> OwnClock {
+        self.own
+    }
+
+    /// The rates of all compared peers, relative to the local clock.
+    pub fn rates(&self) -> impl Iterator<Item = (NodeId, Rate)> + '_ {
+        self.peers.iter().map(|(node, peer)| (*node, peer.rate))
+    }
+
+    /// Re-evaluates all clocks. Returns true if anything changed.
+    fn judge(&mut self, now: BootInstant) -> bool {
+        let mut changed = false;
+        for peer in self.peers.values_mut() {
+            let rate = peer.judge(now);
+            changed |= !rate.is_alike(peer.rate);
+            peer.rate = rate;
+        }
+        let voters = self.voters.iter().filter(|voter| **voter != self.me);
+        let rate = |voter: &NodeId| self.peers.get(voter).map_or(Rate::Unknown, |peer| peer.rate);
+        let rates: Vec<Rate> = voters.map(rate).collect();
+        let own = OwnClock::among(&rates);
+        changed |= !own.is_alike(self.own);
+        self.own = own;
+        changed
+    }
+}
+
+impl Peer {
+    fn new(session: u64) -> Self {
+        Self { session, samples: VecDeque::new(), rate: Rate::Unknown }
+    }
+
+    /// Keeps the most precise sample of each second. Returns true when a second is complete.
+    fn take(&mut self, session: u64, sample: Sample) -> bool {
+        if session != self.session {
+            // The peer's guard restarted, and a reboot may have reset its clock.
+            *self = Self::new(session);
+        }
+        let Some(last) = self.samples.back_mut() else {
+            self.samples.push_back(sample);
+            return false;
+        };
+        if sample.read < last.read {
+            // Reordered datagram.
+            return false;
+        }
+        if sample.not_after > last.not_after + SILENT {
+            *self = Self::new(session);
+            self.samples.push_back(sample);
+            return false;
+        }
+        if sample.not_after.since_boot().as_secs() == last.not_after.since_boot().as_secs() {
+            if sample.width() <= last.width() {
+                *last = sample;
+            }
+            return false;
+        }
+        if self.samples.len() >= MOST_SAMPLES {
+            self.samples.pop_front();
+        }
+        self.samples.push_back(sample);
+        true
+    }
+
+    /// Two consecutive windows must agree. A clock that only jumped, after a suspend or pause,
+    /// deviates in just one.
+    fn judge(&self, now: BootInstant) -> Rate {
+        let is_silent = self.samples.back().is_none_or(|newest| now - newest.not_after >= SILENT);
+        // Skip the newest sample: a more precise one may still arrive in its second.
+        let Some(last) = self.samples.iter().rev().nth(1).filter(|_| !is_silent) else { return Rate::Unknown };
+        let Some((middle, later)) = self.before(last) else { return self.rate };
+        let Some((_, earlier)) = self.before(middle) else { return self.rate };
+        Rate::of([earlier, later]).unwrap_or(self.rate)
+    }
+
+    /// The latest sample before `end` that bounds the rate tightly enough.
+    fn before(&self, end: &Sample) -> Option<(&Sample, Bounds)> {
+        let in_time = self.samples.iter().rev().skip_while(|begin| begin.not_after + SHORTEST > end.not_before);
+        in_time
+            .take_while(|begin| begin.not_after + LONGEST >= end.not_before)
+            .find_map(|begin| Some((begin, bounds(begin, end)?)))
+    }
+}
+
+/// Returns `None` if the bounds are too wide.
+fn bounds(begin: &Sample, end: &Sample) -> Option<Bounds> {
+    let faster_ppm = |from: Duration, to: Duration, passed: Duration| {
+        let rate = (to.checked_sub(from)?.as_nanos() * 1_000_000).checked_div(passed.as_nanos())?;
+        Some(i64::try_from(rate).unwrap_or(i64::MAX).saturating_sub(1_000_000))
+    };
+    let least_ppm = faster_ppm(begin.earlier, end.read, end.not_after - begin.not_before)?;
+    let most_ppm = faster_ppm(begin.read, end.earlier, end.not_before - begin.not_after)?;
+    // Forged timestamps can put the upper bound below the lower one.
+    (0..=UNCERTAIN_PPM).contains(&most_ppm.saturating_sub(least_ppm)).then_some(Bounds { least_ppm, most_ppm })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,345 @@
+//! Applies the leases' effects to interfaces and the network. Work that can block in the kernel
+//! runs on helper threads. At startup it waits for the node's address and removes leftovers of a
+//! previous run.
+
+use super::{
+    effect::Effect,
+    error::GuardError,
+    io::{
+        address_thread::{Request, start_addresses},
+        announce::Announcer,
+        arp_watch::ArpWatch,
+        fence_thread::FenceThread,
+        kernel_thread::{Answers, Done},
+        mailbox::Mailbox,
+        outbox::Outbox,
+        socket::LeaseSocket,
+        vip_file::Placed,
+        vrrp_links::VrrpLinks,
+    },
+    kernel_queue::KernelQueue,
+    leases::LeaseEvent,
+    placement::Placement,
+    problem::GuardProblem,
+    strays::Stray,
+};
+use lvs_base::{errors::with_sources, clock::{BootClock, BootInstant, Clock}};
+use lvs_dataplane::kernel::{fence::Packets, io::{address::{AddressError, Addresses}, fence}};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io::ErrorKind,
+    net::IpAddr,
+    time::Duration,
+};
+use tokio::{
+    sync::{mpsc, oneshot},
+    time::timeout,
+};
+
+/// Poll interval while this node's address is missing.
+const LOOK: Duration = Duration::from_millis(500);
+/// The kernel rounds an address lifetime up to a second and removes the address up to 250 ms later.
+/// The fence must cover that time.
+const REMOVAL_DELAY: Duration = Duration::from_secs(2);
+/// Extra address lifetime beyond the lease when the fence is available. The guard cannot refresh an
+/// address while another program holds `rtnl_lock`, and this lets it survive such a stall (see
+/// `STALL_MARGIN`).
+const SPARE: Duration = Duration::from_millis(2500);
+/// Timeout for the few kernel requests that the guard waits for.
+const LONGEST_WAIT: Duration = Duration::from_secs(5);
+/// Maximum address refreshes per second. Each one wakes every netlink listener on the machine.
+const MOST_REFRESHES: u32 = 16;
+
+/// Work to finish before anything is sent.
+struct Beginning {
+    /// Addresses that a previous run may have left.
+    noted: Placed,
+    /// Time of the next poll for the node's address. `None` until it is first found missing.
+    next: Option<BootInstant>,
+}
+
+/// The guard's sockets and helper threads.
+pub(super) struct Executor {
+    addresses: Mailbox<KernelQueue<Request>>,
+    fence: FenceThread,
+    /// Completions from the helper threads.
+    pub(super) done: mpsc::Receiver<Done>,
+    /// Address requests not yet completed.
+    under_way: usize,
+    /// Sequence number of the last request.
+    asked: u64,
+    /// Requests up to this number belong to discarded leases.
+    void: u64,
+    /// The request that last opened the fence for each VIP.
+    opened: BTreeMap<IpAddr, u64>,
+    /// See [`Executor::fence_error`].
+    no_fence: Option<String>,
+    /// Set while the fence is renewed by transactions.
+    pub(super) fence_fallback: Option<GuardProblem>,
+    pub(super) socket: LeaseSocket,
+    /// Messages buffered until [`Executor::flush`].
+    outbox: Outbox,
+    pub(super) announcer: Announcer,
+    /// Watches for other owners of a VIP in fallback mode and during a switchover.
+    pub(super) arp: ArpWatch,
+    pub(super) vrrp: VrrpLinks,
+    /// `None` once the socket is bound and the sweep is done.
+    beginning: Option<Beginning>,
+}
+
+impl Executor {
+    /// Starts the threads, which inherit the calling thread's capabilities and priority.
+    pub(super) fn start(socket: LeaseSocket, noted: Placed) -> Result<Self, GuardError> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(GuardError::Runtime)?;
+        let addresses = {
+            let _within = runtime.enter();
+            Addresses::open().map_err(GuardError::Sweep)?
+        };
+        let (answers, done) = Answers::channel();
+        let addresses = start_addresses(runtime, addresses, answers.clone()).map_err(GuardError::Runtime)?;
+        let fence = FenceThread::start(answers, addresses.clone()).map_err(GuardError::Runtime)?;
+        Ok(Self {
+            addresses,
+            fence,
+            done,
+            under_way: 0,
+            asked: 0,
+            void: 0,
+            opened: BTreeMap::new(),
+            no_fence: None,
+            fence_fallback: None,
+            socket,
+            outbox: Outbox::default(),
+            announcer: Announcer::default(),
+            arp: ArpWatch::default(),
+            vrrp: VrrpLinks::default(),
+            beginning: Some(Beginning { noted, next: None }),
+        })
+    }
+
+    /// Binds the lease socket and sweeps leftovers. Returns false if the node's address is missing;
+    /// retry at [`Executor::deadline`].
+    ///
+    /// Binding comes first, so that a second agent on this machine fails before it removes the
+    /// first one's VIPs. Nothing is sent before the sweep.
+    pub(super) async fn listen(&mut self) -> Result<bool, GuardError> {
+        let (listen, Some(beginning)) = (self.socket.listen, &mut self.beginning) else { return Ok(true) };
+        match self.socket.bind() {
+            Err(error) if error.kind() == ErrorKind::AddrNotAvailable => {
+                if beginning.next.replace(BootClock.now() + LOOK).is_none() {
+                    tracing::warn!(address = %listen.ip(), "waiting for this node's address to appear on this machine");
+                }
+                return Ok(false);
+            }
+            bound => bound.map_err(|source| GuardError::Listen { listen, source })?,
+        }
+        let noted = beginning.noted.clone();
+        let has_noted = !noted.is_empty();
+        self.wait_for(|answer| Request::Sweep(noted, answer)).await?.map_err(GuardError::Sweep)?;
+        if has_noted {
+            // Blocking is harmless here: there are no leases or votes yet.
+            fence::remove_left();
+        }
+        self.beginning = None;
+        tracing::info!(%listen, "guard started");
+        Ok(true)
+    }
+
+    /// Retries [`Executor::listen`] if it is due.
+    pub(super) async fn listen_when_due(&mut self, now: BootInstant) -> Result<(), GuardError> {
+        match self.deadline() {
+            Some(deadline) if deadline <= now => self.listen().await.map(drop),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Time of the next poll for the node's address.
+    pub(super) fn deadline(&self) -> Option<BootInstant> {
+        self.beginning.as_ref().and_then(|beginning| beginning.next)
+    }
+
+    /// Describes what startup is waiting for, if anything.
+    pub(super) fn waits_for(&self) -> Option<String> {
+        self.beginning.as_ref().map(|_| format!("waiting for address {} to appear on this machine", self.socket.listen.ip()))
+    }
+
+    /// Applies or queues one effect, and returns any immediate result for the leases. Address
+    /// changes complete later.
+    ///
+    /// Messages and fence changes are buffered until [`Executor::flush`]. An announcement flushes
+    /// the messages first, because peers must not see it before them.
+    pub(super) fn perform(&mut self, act: Effect) -> Option<LeaseEvent> {
+        match act {
+            Effect::Send { to, message } => {
+                self.outbox.put(to, &message);
+                None
+            }
+            Effect::Install { ref group, ref places, ref link, ref kept, ref stale, until, packets, .. } => {
+                self.asked += 1;
+                self.announcer.places_are(places, link.as_ref());
+                self.announcer.waiting.forget(stale);
+                let spare = self.spare();
+                let (group, after) = (group.clone(), self.open(places, kept, (until, spare), packets));
+                self.ask(|queue, request| queue.install(group, after, request), act, spare);
+                None
+            }
+            Effect::Extend { until } => {
+                self.fence.renew(until);
+                None
+            }
+            Effect::Remove { ref group, ref places, .. } => {
+                self.asked += 1;
+                // Fence the addresses until they are removed, even if other leases are renewed.
+                places.iter().for_each(|(_, vip)| self.fence.close(*vip));
+                self.announcer.waiting.forget(places);
+                let group = group.clone();
+                self.under_way -= self.ask(|queue, request| queue.remove(Some(&group), request), act, Duration::ZERO);
+                None
+            }
+            Effect::Close { group, places } => {
+                self.announcer.waiting.forget(&places);
+                let is_fenced = self.no_fence.is_none() && places.iter().all(|(_, vip)| self.opened.contains_key(vip));
+                if is_fenced {
+                    self.fence.hand_over(group, places.into_iter().map(|(_, vip)| vip));
+                }
+                (!is_fenced).then_some(LeaseEvent::Unfenced)
+            }
+            Effect::Probe { group, vips } => {
+                let seeing = vips.iter().filter(|(interface, vips)| self.arp.probe(interface, vips)).count();
+                (seeing == 0 || seeing < vips.len()).then_some(LeaseEvent::CannotLook(group))
+            }
+            Effect::Advertise { group, interface, source, to, advertisement, trailer, checksum } => {
+                let unsent = self.vrrp.send(interface, source, &to, (&advertisement, trailer.as_ref(), checksum));
+                unsent.map(|(to, why)| LeaseEvent::Unsent { group, to, why })
+            }
+            Effect::Announce { places, .. } => {
+                self.outbox.send(&self.socket);
+                self.announcer.put(&places);
+                None
+            }
+        }
+    }
+
+    /// Records a thread's completion and returns the event for the leases, if any.
+    ///
+    /// # Errors
+    /// Fails if a thread has exited.
+    pub(super) fn take(&mut self, done: Done) -> Result<Option<LeaseEvent>, GuardError> {
+        match done {
+            Done::Effect { number, event, gone, .. } => {
+                self.under_way -= 1;
+                if let LeaseEvent::Installed { left, .. } = &event {
+                    left.iter().for_each(|(_, vip)| self.fence.close(*vip));
+                }
+                // Another group may have reopened the fence for an address since.
+                for (_, vip) in gone {
+                    if self.opened.get(&vip).is_none_or(|opened| *opened <= number) {
+                        self.opened.remove(&vip);
+                        self.fence.forget(vip);
+                    }
+                }
+                Ok(Some(event).filter(|_| number > self.void))
+            }
+            Done::Stray(..) => {
+                self.under_way -= 1;
+                Ok(None)
+            }
+            Done::Fence(trouble) => {
+                self.no_fence = trouble;
+                Ok(self.no_fence.is_some().then_some(LeaseEvent::Unfenced))
+            }
+            Done::FenceFallback(cause) => {
+                self.fence_fallback = cause.map(|error| GuardProblem::FenceFallback { error });
+                Ok(None)
+            }
+            Done::Closed(group) => Ok(Some(LeaseEvent::Closed(group))),
+            Done::Listed(_) | Done::PutBack(_) => Ok(None),
+            Done::Died(thread) => Err(GuardError::Thread(thread)),
+        }
+    }
+
+    /// Returns true while address changes are queued or in progress.
+    pub(super) fn is_busy(&self) -> bool {
+        self.under_way > 0
+    }
+
+    /// The reason why the kernel fence is unavailable, if it is.
+    pub(super) fn has_no_fence(&self) -> Option<String> {
+        self.no_fence.clone()
+    }
+
+    /// Sends pending messages, and updates the fence with lease ends and removed VIPs.
+    pub(super) fn settle(&mut self) {
+        self.outbox.send(&self.socket);
+        self.fence.settle();
+    }
+
+    /// Removes the remaining addresses in a final attempt and waits for the result.
+    pub(super) async fn take_off_in_the_end(&mut self, places: &BTreeSet<Placement>) {
+        self.void = self.asked;
+        self.under_way -= self.addresses.change(KernelQueue::forget_installations);
+        let places = places.clone();
+        match self.wait_for(|answer| Request::TakeOff(places, answer)).await {
+            Ok(Ok(())) => self.fence.end().await,
+            // Leave the fence in place until its elements expire.
+            Ok(Err(error)) => tracing::error!(error = %with_sources(&error), "cannot remove the VIP; it stays until its lifetime expires"),
+            Err(error) => tracing::error!(error = %with_sources(&error), "cannot remove the VIP; it stays until its lifetime expires"),
+        }
+    }
+
+    /// Queues the removal of an address that another program added.
+    pub(super) fn take_off_stray(&mut self, stray: Stray) {
+        self.under_way += 1;
+        self.addresses.change(|queue| queue.remove(None, Request::Stray(stray)));
+    }
+
+    /// Queues a dump of all interfaces and addresses.
+    pub(super) fn list(&self) {
+        self.addresses.change(|queue| queue.ask(Request::List));
+    }
+
+    fn ask<R>(&mut self, how: impl FnOnce(&mut KernelQueue<Request>, Request) -> R, effect: Effect, spare: Duration) -> R {
+        self.under_way += 1;
+        let request = Request::Effect { number: self.asked, effect, spare };
+        self.addresses.change(|queue| how(queue, request))
+    }
+
+    /// Runs a request ahead of the queue and waits for it. Use only when no leases are held,
+    /// because they would expire.
+    async fn wait_for(
+        &self,
+        request: impl FnOnce(oneshot::Sender<Result<(), AddressError>>) -> Request,
+    ) -> Result<Result<(), AddressError>, GuardError> {
+        let (answer, answered) = oneshot::channel();
+        self.addresses.change(|queue| queue.remove(None, request(answer)));
+        match timeout(LONGEST_WAIT, answered).await {
+            Ok(answer) => answer.map_err(|_| GuardError::Thread("guard-addresses")),
+            Err(_) => Err(GuardError::Waits("guard-addresses")),
+        }
+    }
+
+    /// Extra address lifetime beyond the lease. Grows with the number of addresses to limit the
+    /// refresh rate.
+    fn spare(&self) -> Duration {
+        let refreshes = u32::try_from(self.opened.len()).unwrap_or(u32::MAX) / MOST_REFRESHES;
+        if self.no_fence.is_some() { Duration::ZERO } else { SPARE.max(Duration::from_secs(1) * refreshes) }
+    }
+
+    /// Opens the fence for addresses about to be added. Returns the fence change that the
+    /// installation must wait for, or 0 if all are `kept` and so already open.
+    fn open(
+        &mut self,
+        places: &BTreeSet<Placement>,
+        kept: &BTreeSet<Placement>,
+        (until, spare): (BootInstant, Duration),
+        packets: Packets,
+    ) -> u64 {
+        let mut change = 0;
+        let gone = until + spare + REMOVAL_DELAY;
+        for (_, vip) in places {
+            self.opened.insert(*vip, self.asked);
+            change = self.fence.open(*vip, until, gone, packets);
+        }
+        if places.is_subset(kept) { 0 } else { change }
+    }
+}

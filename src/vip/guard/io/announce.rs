@@ -1,0 +1,92 @@
+//! Sends gratuitous ARP and neighbour advertisements.
+
+use lvs_base::{clock::{BootClock, BootInstant, Clock}, repeats::Repeats};
+use crate::guard::{announcements::Announcements, arp::announcements, nd::announcement, placement::{Placement, VirtualLink}};
+use lvs_dataplane::kernel::io::{address::interface_index, packet::{ETH_P_ARP, ETH_P_IPV6, PacketSocket, hardware_address, link_address}};
+use lvs_model::Mac;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    net::IpAddr,
+};
+
+/// Sends queued announcements when they are due.
+#[derive(Debug, Default)]
+pub struct Announcer {
+    pub waiting: Announcements,
+    /// VIPs with a virtual MAC address.
+    macs: BTreeMap<IpAddr, Mac>,
+    /// Log throttles by interface.
+    failing: Repeats<String>,
+    /// Opened on first use, so that a guard that announces nothing has no raw socket.
+    socket: Option<PacketSocket>,
+}
+
+impl Announcer {
+    /// Records which MAC to announce for these VIPs: that of `link`, or else the interface's.
+    pub fn places_are(&mut self, places: &BTreeSet<Placement>, link: Option<&VirtualLink>) {
+        for place in places {
+            match link.filter(|link| link.has(place)) {
+                Some(link) => drop(self.macs.insert(place.1, link.mac)),
+                None => drop(self.macs.remove(&place.1)),
+            }
+        }
+    }
+
+    /// Announces installed VIPs as soon as the rate limit allows.
+    pub fn put<'a>(&mut self, places: impl IntoIterator<Item = &'a Placement>) {
+        self.waiting.put(places);
+        self.send_due();
+    }
+
+    /// Does not block.
+    pub fn send_due(&mut self) {
+        // Read the clock only if something is queued.
+        let Some(due) = self.deadline().map(|_| self.waiting.take_due(BootClock.now())) else { return };
+        for (interface, vips) in due {
+            match self.announce(&interface, &vips) {
+                Ok(()) => {
+                    self.failing.over(&interface);
+                }
+                Err(error) => {
+                    if let Some(times) = self.failing.due(&interface, &error.to_string(), BootClock.now()) {
+                        tracing::warn!(interface, vips = vips.len(), %error, times, "cannot announce VIPs");
+                    }
+                }
+            }
+        }
+    }
+
+    pub fn deadline(&self) -> Option<BootInstant> {
+        self.waiting.deadline()
+    }
+
+    fn announce(&mut self, interface: &str, vips: &[IpAddr]) -> io::Result<()> {
+        let index = interface_index(interface).map_err(io::Error::other)?;
+        let socket = match self.socket.take() {
+            Some(socket) => socket,
+            None => PacketSocket::open()?,
+        };
+        let socket = self.socket.insert(socket);
+        // Bind every time, because the interface's MAC may have changed. Protocol 0 receives
+        // nothing.
+        socket.bind(&link_address(index, 0)?)?;
+        let own = hardware_address(socket)?;
+        let (arp, ipv6) = (link_address(index, ETH_P_ARP)?, link_address(index, ETH_P_IPV6)?);
+        for vip in vips {
+            // Switches learn the port from the frame's source MAC.
+            let mac = self.macs.get(vip).copied().unwrap_or(own);
+            match vip {
+                IpAddr::V4(vip) => {
+                    for frame in announcements(mac, *vip) {
+                        socket.send_to(&frame, &arp)?;
+                    }
+                }
+                IpAddr::V6(vip) => {
+                    socket.send_to(&announcement(mac, *vip), &ipv6)?;
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,176 @@
+//! Non-blocking ARP and neighbour discovery probes and listeners. A packet socket per interface and
+//! protocol is open only while there is an address to watch.
+
+use super::own_macs::own_macs;
+use lvs_base::{clock::{BootClock, Clock}, repeats::Repeats};
+use crate::{guard::{arp, leases::ArpInterest, nd}, lease::ArpSeen};
+use lvs_dataplane::kernel::io::packet::{PacketSocket, arp_socket, neighbour_socket};
+use lvs_model::{Mac, VipName};
+use socket2::SockAddr;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    future::poll_fn,
+    io::{self, Read},
+    net::IpAddr,
+    task::Poll,
+};
+use tokio::io::{Interest, unix::AsyncFd};
+
+/// Frames read per interface and turn, so that a flood cannot delay deadlines.
+const MOST_FRAMES: usize = 64;
+
+/// The address resolution protocol.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Resolution {
+    Arp,
+    NeighbourDiscovery,
+}
+
+impl Resolution {
+    const ALL: [Self; 2] = [Self::Arp, Self::NeighbourDiscovery];
+
+    fn of(vip: &IpAddr) -> Self {
+        if vip.is_ipv4() { Self::Arp } else { Self::NeighbourDiscovery }
+    }
+}
+
+/// The open listeners.
+#[derive(Debug, Default)]
+pub struct ArpWatch {
+    open: BTreeMap<(String, Resolution), Listener>,
+    failing: Repeats<(String, Resolution)>,
+}
+
+#[derive(Debug)]
+struct Listener {
+    socket: AsyncFd<PacketSocket>,
+    to: SockAddr,
+    mac: Mac,
+    /// MACs of all local interfaces. Another one may be on the same LAN and answer for this one's
+    /// addresses.
+    own: BTreeSet<Mac>,
+}
+
+impl ArpWatch {
+    /// Listens for exactly these addresses.
+    pub fn listen(&mut self, interest: &ArpInterest) {
+        let is_of = |vips: &BTreeMap<IpAddr, VipName>, by: Resolution| vips.keys().any(|vip| Resolution::of(vip) == by);
+        self.open.retain(|(interface, by), _| interest.get(interface).is_some_and(|vips| is_of(vips, *by)));
+        for (interface, vips) in interest {
+            for by in Resolution::ALL.into_iter().filter(|by| is_of(vips, *by)) {
+                let at = (interface.clone(), by);
+                if let Err(error) = self.opened(&at) {
+                    self.failed(&at, "listen", &error);
+                }
+            }
+        }
+    }
+
+    /// Probes for `vips` on `interface`. Responses arrive through [`ArpWatch::take`]. Returns false
+    /// if any probe could not be sent.
+    pub fn probe(&mut self, interface: &str, vips: &[IpAddr]) -> bool {
+        let probed = Resolution::ALL.map(|by| {
+            let mut vips = vips.iter().filter(|vip| Resolution::of(vip) == by).peekable();
+            vips.peek().is_none() || self.probe_by((interface.to_owned(), by), vips)
+        });
+        probed == [true; 2]
+    }
+
+    fn probe_by<'a>(&mut self, at: (String, Resolution), mut vips: impl Iterator<Item = &'a IpAddr>) -> bool {
+        let probed = self.opened(&at).and_then(|listener| vips.try_for_each(|vip| listener.probe(*vip)));
+        match &probed {
+            Ok(()) => {
+                self.failing.over(&at);
+            }
+            Err(error) => {
+                self.open.remove(&at);
+                self.failed(&at, "probe", error);
+            }
+        }
+        probed.is_ok()
+    }
+
+    /// Waits for a frame; forever if nothing is watched. Cancel-safe.
+    pub async fn readable(&self) {
+        poll_fn(|context| {
+            let is_ready = |listener: &Listener| listener.socket.poll_read_ready(context).is_ready();
+            // Not `any`: every socket must register the waker.
+            if self.open.values().map(is_ready).filter(|ready| *ready).count() > 0 { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
+    }
+
+    /// Returns other hosts' claims and probes for the watched addresses, deduplicated.
+    pub fn take(&mut self, interest: &ArpInterest) -> BTreeSet<(VipName, ArpSeen)> {
+        let mut taken = BTreeSet::new();
+        let mut broken = Vec::new();
+        for (at, listener) in &self.open {
+            let Some(vips) = interest.get(&at.0) else { continue };
+            for _ in 0..MOST_FRAMES {
+                match listener.next() {
+                    Ok(Some((vip, what))) => taken.extend(vips.get(&vip).map(|group| (group.clone(), what))),
+                    Ok(None) => {}
+                    Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
+                    Err(error) => {
+                        broken.push((at.clone(), error));
+                        break;
+                    }
+                }
+            }
+        }
+        for (at, error) in broken {
+            self.open.remove(&at);
+            self.failed(&at, "receive", &error);
+        }
+        taken
+    }
+
+    fn opened(&mut self, at: &(String, Resolution)) -> io::Result<&Listener> {
+        if !self.open.contains_key(at) {
+            self.open.insert(at.clone(), Listener::open(at)?);
+        }
+        Ok(&self.open[at])
+    }
+
+    fn failed(&mut self, at: &(String, Resolution), what: &'static str, error: &io::Error) {
+        if let Some(times) = self.failing.due(at, &error.to_string(), BootClock.now()) {
+            let (interface, by) = at;
+            tracing::warn!(interface, ?by, what, %error, times, "cannot probe for other owners of a VIP; retrying");
+        }
+    }
+}
+
+impl Listener {
+    fn open((interface, by): &(String, Resolution)) -> io::Result<Self> {
+        let (socket, to, mac) = match by {
+            Resolution::Arp => arp_socket(interface)?,
+            Resolution::NeighbourDiscovery => neighbour_socket(interface)?,
+        };
+        let mut own = own_macs()?;
+        own.insert(mac);
+        // SAFETY: the socket stays open and is not replaced while it is registered.
+        let socket = unsafe { AsyncFd::register_with_interest(socket, Interest::READABLE) }?;
+        Ok(Self { socket, to, mac, own })
+    }
+
+    /// Treats a full queue as a lost frame.
+    fn probe(&self, vip: IpAddr) -> io::Result<()> {
+        let frame = match vip {
+            IpAddr::V4(vip) => arp::probe(self.mac, vip).to_vec(),
+            IpAddr::V6(vip) => nd::probe(self.mac, vip).to_vec(),
+        };
+        match self.socket.get_ref().send_to(&frame, &self.to) {
+            Err(error) if error.kind() != io::ErrorKind::WouldBlock => Err(error),
+            Ok(_) | Err(_) => Ok(()),
+        }
+    }
+
+    /// Reads one frame and classifies it, unless it came from this machine.
+    fn next(&self) -> io::Result<Option<(IpAddr, ArpSeen)>> {
+        let mut frame = [0; nd::FRAME_BYTES];
+        let read = self.socket.try_io(Interest::READABLE, |socket| (&**socket).read(&mut frame))?;
+        let by_arp = arp::seen(&frame[..read]).map(|(vip, mac, what)| (IpAddr::V4(vip), mac, what));
+        let seen = by_arp.or_else(|| nd::seen(&frame[..read]).map(|(vip, mac, what)| (IpAddr::V6(vip), mac, what)));
+        Ok(seen.filter(|(_, mac, _)| !self.own.contains(mac)).map(|(vip, _, what)| (vip, what)))
+    }
+}

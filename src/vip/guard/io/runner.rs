@@ -1,0 +1,67 @@
+//! Starts the script runner, once, before the guard drops the privileges that the runner needs.
+
+use lvs_base::io::runner_channel;
+use crate::guard::io::child;
+use lvs_base::io::runner_channel::{MAX_REPORT_BYTES, RunnerReady};
+use lvs_model::codec;
+use rustix::{
+    net::{
+        RecvFlags, recv,
+        sockopt::{Timeout, set_socket_timeout},
+    },
+    process::Signal,
+};
+use std::{ffi::OsString, io, os::fd::OwnedFd, path::PathBuf, process::Command, time::Duration};
+
+/// The runner reads two files before it reports readiness.
+const GREETING_LIMIT: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Debug)]
+pub struct RunnerCommand {
+    pub program: PathBuf,
+    /// Its end of the socket pair is passed as standard input.
+    pub args: Vec<OsString>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum RunnerStartError {
+    #[error("cannot start the script runner")]
+    Spawn(#[source] io::Error),
+    /// The runner reported that it cannot work.
+    #[error("cannot run script checks: {0}")]
+    Refused(String),
+    /// The runner exited or hung before reporting readiness.
+    #[error("the script runner did not start: see its log, or remove [scripts] from agent.toml to run without it")]
+    Silent,
+}
+
+/// Starts the runner and waits until it is ready. Returns the worker's end of its socket.
+///
+/// The runner kills its scripts and exits when the guard's main thread does. It is never restarted,
+/// because the guard no longer has the privileges. A dead runner is reaped when the guard exits.
+///
+/// # Errors
+/// Fails if the runner cannot be spawned or does not become ready.
+pub fn start(command: &RunnerCommand) -> Result<OwnedFd, RunnerStartError> {
+    let (ours, theirs) = runner_channel::pair().map_err(RunnerStartError::Spawn)?;
+    let mut runner = Command::new(&command.program);
+    runner.args(&command.args).stdin(theirs);
+    // SAFETY: no descriptors are kept open apart from standard input.
+    //
+    // SIGTERM rather than SIGKILL lets the runner stop its scripts.
+    unsafe { child::tie(&mut runner, Signal::TERM, Vec::new()) };
+    runner.spawn().map_err(RunnerStartError::Spawn)?;
+    // The command holds the runner's end, which would hide its closing.
+    drop(runner);
+    greeted(&ours)?;
+    Ok(ours)
+}
+
+fn greeted(ours: &OwnedFd) -> Result<(), RunnerStartError> {
+    set_socket_timeout(ours, Timeout::Recv, Some(GREETING_LIMIT)).map_err(|errno| RunnerStartError::Spawn(errno.into()))?;
+    let mut buffer = vec![0; MAX_REPORT_BYTES];
+    let length = rustix::io::retry_on_intr(|| recv(ours, &mut buffer[..], RecvFlags::empty()));
+    let (length, _) = length.map_err(|_| RunnerStartError::Silent)?;
+    let greeting: RunnerReady = codec::decode(&buffer[..length], MAX_REPORT_BYTES).map_err(|_| RunnerStartError::Silent)?;
+    greeting.map_err(RunnerStartError::Refused)
+}

@@ -1,0 +1,48 @@
+//! Removes addresses that a previous guard may have left.
+
+use super::vip_file::{self, Placed};
+use lvs_dataplane::kernel::io::{address::{AddressError, Addresses, LOOPBACK}, fence};
+use std::{io, path::Path};
+
+#[derive(Debug, thiserror::Error)]
+pub enum SweepError {
+    #[error("cannot remove VIPs left by a previous run")]
+    Addresses(#[from] AddressError),
+    #[error("cannot access guard-vips in the data directory, which lists VIPs left by a previous run")]
+    File(#[source] io::Error),
+}
+
+/// Removes every address with the agent's mark, and those in `recorded`. Skips `lo`, which belongs
+/// to the real-server role. Returns the number of marked addresses.
+///
+/// # Errors
+/// Returns the kernel's error. Safe to retry.
+pub async fn sweep(addresses: &Addresses, noted: &Placed) -> Result<usize, AddressError> {
+    let marked = addresses.remove_marked().await?;
+    addresses.delete_left_virtual_links().await?;
+    // Some routes outlive their address, because a real server still has the VIP on `lo`.
+    addresses.remove_left_ways().await?;
+    for found in &marked {
+        tracing::info!(address = %found.address, interface = found.interface, "removed a VIP left by a previous run");
+    }
+    // The record also covers kernels that cannot mark addresses.
+    for (interface, address) in noted.iter().filter(|(interface, _)| interface != LOOPBACK) {
+        addresses.remove(interface, *address).await?;
+    }
+    Ok(marked.len())
+}
+
+/// Sweeps when no guard is running or about to start, and clears the record. The caller must hold
+/// the data directory lock.
+///
+/// # Errors
+/// Fails if anything may remain. Safe to retry.
+pub async fn sweep_left(data_dir: &Path) -> Result<usize, SweepError> {
+    let noted = vip_file::read(data_dir).map_err(SweepError::File)?;
+    let swept = sweep(&Addresses::open()?, &noted).await?;
+    if !noted.is_empty() {
+        fence::remove_left();
+        vip_file::clear(data_dir).map_err(SweepError::File)?;
+    }
+    Ok(swept)
+}

@@ -1,0 +1,157 @@
+//! The guard's handle to the worker process and its socket pair.
+
+use crate::guard::{io::{channel::GUARD_FD, child, environment}, protocol::{MAX_FRAME_BYTES, ToGuard, ToWorker}};
+use lvs_base::io::runner_channel::RUNNER_FD;
+use lvs_transport::frame::{self, FrameError};
+use rustix::process::Signal;
+use std::{
+    ffi::OsString,
+    io,
+    os::{
+        fd::{AsRawFd, OwnedFd},
+        unix::net::UnixStream as StdUnixStream,
+    },
+    path::PathBuf,
+    process::{Command as StdCommand, ExitStatus, Stdio},
+    sync::Arc,
+};
+use tokio::{
+    net::{
+        UnixStream,
+        unix::{OwnedReadHalf, OwnedWriteHalf},
+    },
+    process::{Child, Command},
+    sync::mpsc,
+};
+
+/// Inbound queue depth. The guard handles each frame before the next datagram, and a full queue
+/// applies backpressure.
+const FRAMES_QUEUED: usize = 16;
+/// Outbound queue depth. The guard sends only on changes, so a full queue means that the worker is
+/// not reading.
+const REPLIES_QUEUED: usize = 256;
+
+#[derive(Clone, Debug)]
+pub struct WorkerCommand {
+    pub program: PathBuf,
+    /// The socket's descriptor is passed separately, in [`GUARD_FD`].
+    pub args: Vec<OsString>,
+    /// The script runner's socket, if any. Every worker inherits it through [`RUNNER_FD`].
+    pub runner: Option<Arc<OwnedFd>>,
+}
+
+/// An event of the worker process.
+#[derive(Debug)]
+pub enum WorkerDid {
+    /// The result of spawning it, with its pid.
+    Start(io::Result<Option<u32>>),
+    Said(ToGuard),
+    /// It sent an invalid frame and must be killed.
+    Broke(FrameError),
+    /// It exited and was reaped.
+    Exited(io::Result<ExitStatus>),
+}
+
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+#[error("the worker is not reading from the guard")]
+pub struct NotReading;
+
+/// A running worker. Dropping it kills the process.
+#[derive(Debug)]
+pub struct WorkerProcess {
+    child: Child,
+    frames: mpsc::Receiver<Result<ToGuard, FrameError>>,
+    replies: mpsc::Sender<ToWorker>,
+}
+
+impl WorkerProcess {
+    /// Spawns the worker. If `withdrawn`, it keeps the node out of service. The process dies with
+    /// the calling thread.
+    pub fn start(command: &WorkerCommand, withdrawn: bool) -> io::Result<Self> {
+        let (ours, theirs) = StdUnixStream::pair()?;
+        let child = spawn(command, &theirs, withdrawn)?;
+        drop(theirs);
+        ours.set_nonblocking(true)?;
+        let (reader, writer) = UnixStream::from_std(ours)?.into_split();
+        let (frame_in, frames) = mpsc::channel(FRAMES_QUEUED);
+        let (replies, reply_out) = mpsc::channel(REPLIES_QUEUED);
+        // Both tasks end when the process closes its socket, or when this value is dropped.
+        tokio::spawn(read_frames(reader, frame_in));
+        tokio::spawn(write_frames(writer, reply_out));
+        Ok(Self { child, frames, replies })
+    }
+
+    /// The pid, until the process is reaped.
+    pub fn pid(&self) -> Option<u32> {
+        self.child.id()
+    }
+
+    /// Waits for the next event. Cancel-safe.
+    pub async fn next(&mut self) -> WorkerDid {
+        match self.frames.recv().await {
+            Some(Ok(frame)) => WorkerDid::Said(frame),
+            Some(Err(why)) => WorkerDid::Broke(why),
+            // It closed its socket, as it does on exit. If it keeps running, the heartbeat timeout
+            // catches it.
+            None => WorkerDid::Exited(self.child.wait().await),
+        }
+    }
+
+    /// Queues a message.
+    pub fn tell(&self, what: ToWorker) -> Result<(), NotReading> {
+        match self.replies.try_send(what) {
+            Ok(()) => Ok(()),
+            Err(mpsc::error::TrySendError::Full(_)) => Err(NotReading),
+            // It closed its socket, so its exit follows shortly.
+            Err(mpsc::error::TrySendError::Closed(_)) => Ok(()),
+        }
+    }
+
+    /// Queues an optional message, unless the queue is half full.
+    pub fn mention(&self, what: ToWorker) {
+        if self.replies.capacity() > REPLIES_QUEUED / 2 {
+            // It may have closed its socket; its exit follows shortly.
+            let _ = self.replies.try_send(what);
+        }
+    }
+
+    /// Sends SIGKILL. The exit must still be awaited.
+    pub fn kill(&mut self) {
+        if let Err(error) = self.child.start_kill() {
+            tracing::error!(%error, "cannot kill the worker");
+        }
+    }
+}
+
+fn spawn(command: &WorkerCommand, theirs: &StdUnixStream, withdrawn: bool) -> io::Result<Child> {
+    let fd = theirs.as_raw_fd();
+    let mut std_command = StdCommand::new(&command.program);
+    std_command.args(&command.args).env(GUARD_FD, fd.to_string()).env_remove(RUNNER_FD).stdin(Stdio::null());
+    let mut kept = vec![fd];
+    if let Some(runner) = &command.runner {
+        std_command.env(RUNNER_FD, runner.as_raw_fd().to_string());
+        kept.push(runner.as_raw_fd());
+    }
+    // SAFETY: `theirs` is dropped only after the exec, and the runner's socket lives as long as
+    // `command`.
+    unsafe { child::tie(&mut std_command, Signal::KILL, kept) };
+    environment::tell(&mut std_command, withdrawn);
+    Command::from(std_command).kill_on_drop(true).spawn()
+}
+
+async fn read_frames(mut reader: OwnedReadHalf, frames: mpsc::Sender<Result<ToGuard, FrameError>>) {
+    while let Some(frame) = frame::read_frame(&mut reader, MAX_FRAME_BYTES).await.transpose() {
+        let last = frame.is_err();
+        if frames.send(frame).await.is_err() || last {
+            return;
+        }
+    }
+}
+
+async fn write_frames(mut writer: OwnedWriteHalf, mut replies: mpsc::Receiver<ToWorker>) {
+    while let Some(reply) = replies.recv().await {
+        if let Err(error) = frame::write_frame(&mut writer, &reply, MAX_FRAME_BYTES).await {
+            return tracing::debug!(%error, "cannot write to the worker");
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! Handles the completions of kernel requests.
+
+use super::{Leases, Placement, Step, work::Work};
+use lvs_base::clock::BootInstant;
+use crate::{guard::group_state::VrrpEvent, lease::{FallbackEvent, HolderEvent}};
+use lvs_model::VipName;
+use std::collections::BTreeSet;
+
+impl Leases {
+    pub(super) fn installed(&mut self, group: VipName, lasts: BootInstant, left: BTreeSet<Placement>, step: &mut Step) {
+        let Some(state) = self.groups_here.get_mut(&group) else { return };
+        let before = state.placed().clone();
+        state.installed(step.at.now, step.at.unix, lasts, left);
+        let gone = &before - state.placed();
+        step.queue.push_back(Work::Holder(group.clone(), HolderEvent::Installed));
+        self.have_gone(&group, &gone, step);
+        self.keep_time_for_removals();
+    }
+
+    pub(super) fn install_failed(&mut self, group: VipName, why: String, step: &mut Step) {
+        if self.groups_here.get_mut(&group).is_some_and(|state| state.install_failed(why)) {
+            step.queue.push_back(Work::Holder(group.clone(), HolderEvent::InstallFailed));
+            step.queue.push_back(Work::Fallback(group.clone(), FallbackEvent::InstallFailed));
+            step.queue.push_back(Work::Vrrp(group, VrrpEvent::InstallFailed));
+        }
+    }
+
+    pub(super) fn removed(&mut self, group: VipName, step: &mut Step) {
+        self.unsettled = true;
+        self.removals.end(step.at.now);
+        let Some(state) = self.groups_here.get_mut(&group) else { return };
+        let gone = state.placed().clone();
+        state.removed();
+        step.queue.push_back(Work::Vrrp(group.clone(), VrrpEvent::Removed));
+        step.queue.push_back(Work::Holder(group.clone(), HolderEvent::Removed));
+        step.queue.push_back(Work::Holder(group.clone(), self.readiness(&group)));
+        step.queue.push_back(Work::Fallback(group.clone(), FallbackEvent::Removed));
+        self.have_gone(&group, &gone, step);
+        self.keep_time_for_removals();
+    }
+
+    /// The fence is closed, so the group counts as released. Its addresses are removed later.
+    pub(super) fn closed(&mut self, group: VipName, step: &mut Step) {
+        if self.groups_here.get_mut(&group).is_some_and(|state| state.closed(step.at.now)) {
+            self.unsettled = true;
+            step.queue.push_back(Work::Holder(group, HolderEvent::Removed));
+        }
+    }
+
+    pub(super) fn removal_failed(&mut self, group: &VipName, now: BootInstant) {
+        self.removals.end(now);
+        if let Some(state) = self.groups_here.get_mut(group) {
+            state.removal_failed(now);
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! The guard process: holds VIPs, votes on leases, announces addresses and supervises the worker.
+//!
+//! Decisions are pure: `Leases` and `GroupState` for leases, `Supervisor` for the worker,
+//! `InterfaceMonitor` for interfaces, and `ClockRates` for clocks. `EventLoop` drives them.
+//! `Executor` applies their effects, on helper threads where the kernel may block. See
+//! docs/internals/guard.md.
+
+pub mod announcements;
+pub mod arp;
+pub mod clock_rates;
+mod clock_report;
+pub mod effect;
+mod error;
+mod event_loop;
+mod executor;
+pub mod group_state;
+mod identity;
+pub mod io;
+pub mod kernel_queue;
+pub mod leases;
+pub mod links;
+pub mod nd;
+mod options;
+mod other_routers;
+pub mod placement;
+mod problem;
+pub mod protocol;
+pub mod report;
+pub mod sightings;
+pub mod strays;
+pub mod supervisor;
+pub mod switchover;
+mod woken;
+
+use lvs_base::io::privilege::{AGENT, give_up};
+use lvs_dataplane::kernel::io::load_modules;
+pub use error::GuardError;
+use event_loop::EventLoop;
+use executor::Executor;
+pub use io::{
+    channel::{ChannelError, GUARD_FD, GuardChannel, GuardGone, GuardHandle},
+    environment::{OtherBuild, guard_version, is_withdrawn},
+    lock::{DataDirLock, LockError, lock_holder},
+    runner::RunnerCommand,
+    sweep::{SweepError, sweep_left},
+    worker::WorkerCommand,
+};
+use io::{
+    privilege, runner,
+    socket::LeaseSocket,
+    vip_file::{self, VipFile},
+};
+pub use options::GuardOptions;
+pub use problem::GuardProblem;
+use std::sync::Arc;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+
+/// Runs the guard until SIGTERM or SIGINT. SIGHUP is forwarded to the worker. Call this from the
+/// main thread before any other exists, so that all threads inherit the reduced capabilities.
+pub fn run(mut options: GuardOptions) -> Result<(), GuardError> {
+    let _lock = DataDirLock::take(&options.data_dir)?;
+    // Start the runner while its privileges can still be granted, and before this process becomes
+    // real-time.
+    if let Some(command) = &options.runner {
+        options.worker.runner = Some(Arc::new(runner::start(command)?));
+    }
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(GuardError::Runtime)?;
+    runtime.block_on(async {
+        // Load modules for all roles, since roles can change at runtime. Do it before becoming
+        // real-time, which child processes must not inherit.
+        load_modules().await;
+        let needed = privilege::keep_on_time();
+        // No other threads exist yet.
+        give_up(&AGENT, needed)?;
+        guard(options).await
+    })
+}
+
+/// If this node's address is missing, the loop keeps polling for it while the worker serves the
+/// API.
+async fn guard(options: GuardOptions) -> Result<(), GuardError> {
+    let mut signals = signals().map_err(GuardError::Runtime)?;
+    let socket = LeaseSocket::new(options.listen);
+    let noted = vip_file::read(&options.data_dir)
+        .map_err(|source| GuardError::VipFile { path: VipFile::path(&options.data_dir), source })?;
+    let mut executor = Executor::start(socket, noted.clone())?;
+    // The file writer thread and the worker must not be real-time.
+    privilege::keep_priority();
+    let vip_file = VipFile::open(&options.data_dir, noted).map_err(GuardError::Runtime)?;
+    executor.listen().await?;
+    let event_loop = EventLoop::new(options, executor, vip_file).map_err(GuardError::Runtime)?;
+    event_loop.run(&mut signals).await
+}
+
+fn signals() -> std::io::Result<[Signal; 3]> {
+    Ok([signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?, signal(SignalKind::hangup())?])
+}

@@ -1,0 +1,346 @@
+//! Fallback mode: holds a VIP group while no majority of voters responds. Directors that can reach
+//! each other elect a holder as VRRP routers do (RFC 9568), and probe for the VIP before claiming
+//! it (RFC 5227).
+
+use super::{LeaseTiming, message::Standing};
+use lvs_base::clock::BootInstant;
+use lvs_model::{Fitness, NodeId};
+
+mod deference;
+mod events;
+mod times;
+
+use deference::Deference;
+pub use events::{ArpSeen, Circumstances, FallbackEffect, FallbackEvent, LeaseSide};
+use times::{PROBES, Times};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Phase {
+    /// A majority responds, or this node is not eligible.
+    Off,
+    /// No majority responds. Probing starts at `next` unless a holder advertises first.
+    Standby { next: BootInstant },
+    /// Probing for another owner of the VIP.
+    Probing { sent: u32, next: BootInstant },
+    Holding { until: BootInstant, renew_at: BootInstant },
+    /// Waiting for the kernel to remove the VIP.
+    Removing { of_own_accord: bool },
+}
+
+/// The fallback state machine of one group on one node.
+#[derive(Clone, Debug)]
+pub struct Fallback {
+    me: NodeId,
+    times: Times,
+    candidates: Vec<NodeId>,
+    circumstances: Circumstances,
+    phase: Phase,
+    /// Earliest time of the next probe.
+    not_before: BootInstant,
+    /// Time of the last advert from another fallback holder.
+    heard: Option<BootInstant>,
+    /// Time at which a majority began to respond again while this node holds by fallback.
+    answered_since: Option<BootInstant>,
+    deference: Deference,
+}
+
+impl Fallback {
+    pub fn new(me: NodeId, timing: LeaseTiming) -> Self {
+        let circumstances = Circumstances { may: None, lease: LeaseSide::Busy, unanswered_since: None, was_answered: false };
+        Self {
+            me,
+            times: Times::of(timing),
+            candidates: Vec::new(),
+            circumstances,
+            phase: Phase::Off,
+            not_before: BootInstant::default(),
+            heard: None,
+            answered_since: None,
+            deference: Deference::default(),
+        }
+    }
+
+    /// Sets the candidates, best first.
+    pub fn candidates_are(&mut self, candidates: Vec<NodeId>) {
+        self.candidates = candidates;
+    }
+
+    /// Handles one event and returns its effects in order. `now` must be monotonic.
+    pub fn step(&mut self, event: FallbackEvent, circumstances: Circumstances, now: BootInstant) -> Vec<FallbackEffect> {
+        let mut effects = Vec::new();
+        let before = std::mem::replace(&mut self.circumstances, circumstances);
+        if circumstances.lease == LeaseSide::Holds {
+            self.holds_a_lease(before.lease, &mut effects);
+        }
+        self.remove_in_time(now, &mut effects);
+        self.take(event, now, &mut effects);
+        self.pursue(now, &mut effects);
+        effects
+    }
+
+    /// Time of the next [`FallbackEvent::Tick`].
+    pub fn deadline(&self) -> Option<BootInstant> {
+        match self.phase {
+            Phase::Off => self.begins_at(),
+            Phase::Standby { next } | Phase::Probing { next, .. } => Some(next),
+            Phase::Holding { until, renew_at } => Some(renew_at.min(until.saturating_sub(self.times.removal))),
+            Phase::Removing { .. } => None,
+        }
+    }
+
+    /// End of the current fallback hold, if any.
+    pub fn until(&self) -> Option<BootInstant> {
+        match self.phase {
+            Phase::Holding { until, .. } => Some(until),
+            Phase::Off | Phase::Standby { .. } | Phase::Probing { .. } | Phase::Removing { .. } => None,
+        }
+    }
+
+    /// Returns true if this node takes part in an election and therefore needs ARP frames.
+    pub fn is_active(&self) -> bool {
+        matches!(self.phase, Phase::Standby { .. } | Phase::Probing { .. } | Phase::Holding { .. })
+    }
+
+    /// Returns true if fallback has no address on an interface.
+    pub fn is_at_rest(&self) -> bool {
+        !matches!(self.phase, Phase::Holding { .. } | Phase::Removing { .. })
+    }
+
+    /// The lease holder side sends only pre-votes until this time. The fallback holder then wins
+    /// the lease and the VIP does not move.
+    pub fn asks_dry_until(&self) -> BootInstant {
+        match self.phase {
+            Phase::Standby { .. } | Phase::Probing { .. } => BootInstant::from_boot(std::time::Duration::MAX),
+            Phase::Off => self.deference.until(self.heard, &self.times),
+            Phase::Holding { .. } | Phase::Removing { .. } => BootInstant::default(),
+        }
+    }
+
+    /// This node has the lease: the VIP stays, and any other fallback holder must release it.
+    fn holds_a_lease(&mut self, before: LeaseSide, effects: &mut Vec<FallbackEffect>) {
+        match self.phase {
+            Phase::Holding { .. } | Phase::Standby { .. } | Phase::Probing { .. } => self.phase = Phase::Off,
+            // The lease side adds the VIP again after the removal.
+            Phase::Removing { .. } => self.phase = Phase::Off,
+            Phase::Off => {}
+        }
+        (self.heard, self.deference) = (None, Deference::default());
+        if before != LeaseSide::Holds && self.circumstances.may.is_some() {
+            self.tell_all(Standing::Leases, effects);
+        }
+    }
+
+    /// Runs before every event, as for a lease.
+    fn remove_in_time(&mut self, now: BootInstant, effects: &mut Vec<FallbackEffect>) {
+        if self.until().is_some_and(|until| now >= until.saturating_sub(self.times.removal)) {
+            self.remove("fallback hold expired", false, effects);
+        }
+    }
+
+    fn take(&mut self, event: FallbackEvent, now: BootInstant, effects: &mut Vec<FallbackEffect>) {
+        match event {
+            FallbackEvent::Advert { from, standing, fitness } if from != self.me && self.candidates.contains(&from) => {
+                match standing {
+                    Standing::Leases => self.yield_to("another director holds the lease", self.times.ttl * 2, now, effects),
+                    Standing::FallsBack => self.heard_a_holder(from, fitness, now, effects),
+                    Standing::Looks => self.heard_who_looks(from, fitness, now, effects),
+                    Standing::LetsGo => self.hears_of_an_end(now),
+                }
+            }
+            FallbackEvent::Advert { .. } | FallbackEvent::Look => {}
+            FallbackEvent::Seen(ArpSeen::Claim) => self.yield_to("another host answers for the VIP", self.times.ttl, now, effects),
+            FallbackEvent::Seen(ArpSeen::Probe) => self.make_way(now),
+            // Never claim the VIP without a successful probe.
+            FallbackEvent::CannotLook => {
+                if let Phase::Probing { .. } = self.phase {
+                    self.phase = Phase::Standby { next: now + self.times.ttl };
+                }
+            }
+            FallbackEvent::InstallFailed => {
+                if self.until().is_some() {
+                    self.not_before = now + self.times.back_off;
+                    self.remove("the kernel rejected the VIP", true, effects);
+                }
+            }
+            FallbackEvent::Removed => {
+                if let Phase::Removing { of_own_accord } = self.phase {
+                    self.phase = Phase::Off;
+                    if of_own_accord {
+                        self.tell_all(Standing::LetsGo, effects);
+                    }
+                }
+            }
+        }
+    }
+
+    fn heard_a_holder(&mut self, from: NodeId, fitness: Fitness, now: BootInstant, effects: &mut Vec<FallbackEffect>) {
+        if self.circumstances.lease == LeaseSide::Holds {
+            return effects.extend([FallbackEffect::Send { to: from, standing: Standing::Leases }, FallbackEffect::Announce]);
+        }
+        self.heard = Some(now);
+        self.deference.begin(now);
+        match self.phase {
+            Phase::Holding { .. } if self.is_better(from, fitness) => {
+                self.remove("a higher-ranked director holds the VIP in fallback mode", false, effects)
+            }
+            // Tell the worse holder about this one (RFC 9568 §6.4.3).
+            Phase::Holding { .. } => {
+                effects.extend([FallbackEffect::Send { to: from, standing: Standing::FallsBack }, FallbackEffect::Announce]);
+            }
+            // No preemption: the current holder keeps the VIP.
+            Phase::Standby { .. } | Phase::Probing { .. } => self.phase = Phase::Standby { next: self.after_the_holder(now) },
+            Phase::Off | Phase::Removing { .. } => {}
+        }
+    }
+
+    /// Another candidate is probing; the better one goes first. The advert can arrive before its
+    /// ARP probe, or from another partition of the VIP's network.
+    fn heard_who_looks(&mut self, from: NodeId, fitness: Fitness, now: BootInstant, effects: &mut Vec<FallbackEffect>) {
+        if self.circumstances.lease == LeaseSide::Holds {
+            return effects.push(FallbackEffect::Send { to: from, standing: Standing::Leases });
+        }
+        let back = now + self.times.stand_back;
+        match self.phase {
+            Phase::Holding { .. } => effects.push(FallbackEffect::Send { to: from, standing: Standing::FallsBack }),
+            Phase::Standby { next } if self.is_better(from, fitness) => self.phase = Phase::Standby { next: next.max(back) },
+            Phase::Probing { .. } if self.is_better(from, fitness) => self.phase = Phase::Standby { next: back },
+            Phase::Standby { .. } | Phase::Probing { .. } | Phase::Off | Phase::Removing { .. } => {}
+        }
+    }
+
+    fn is_better(&self, other: NodeId, fitness: Fitness) -> bool {
+        (fitness, self.rank(self.me)) > (self.circumstances.may.unwrap_or(Fitness::NONE), self.rank(other))
+    }
+
+    fn hears_of_an_end(&mut self, now: BootInstant) {
+        self.heard = None;
+        let soon = now + self.skew();
+        if let Phase::Standby { next } = &mut self.phase {
+            *next = (*next).min(soon).max(self.not_before);
+        }
+    }
+
+    /// Another host has the VIP: release it (RFC 5227 §2.4 (a)) or do not claim it, and probe again
+    /// after `wait`.
+    fn yield_to(&mut self, why: &'static str, wait: std::time::Duration, now: BootInstant, effects: &mut Vec<FallbackEffect>) {
+        self.not_before = self.not_before.max(now + wait);
+        match self.phase {
+            Phase::Holding { .. } => self.remove(why, false, effects),
+            Phase::Standby { .. } | Phase::Probing { .. } => self.phase = Phase::Standby { next: self.not_before + self.skew() },
+            Phase::Off | Phase::Removing { .. } => {}
+        }
+    }
+
+    /// Handles a simultaneous probe, which is a conflict (RFC 5227 §2.1.1). A probe carries no
+    /// rank, so each director backs off for as long as all better ones need to finish probing. The
+    /// best does not back off.
+    fn make_way(&mut self, now: BootInstant) {
+        let back = now + self.times.stand_back * self.directors_before();
+        match &mut self.phase {
+            Phase::Standby { next } => *next = (*next).max(back),
+            phase @ Phase::Probing { .. } if back > now => *phase = Phase::Standby { next: back },
+            Phase::Probing { .. } | Phase::Off | Phase::Holding { .. } | Phase::Removing { .. } => {}
+        }
+    }
+
+    fn pursue(&mut self, now: BootInstant, effects: &mut Vec<FallbackEffect>) {
+        let is_lost = self.begins_at().is_some_and(|at| now >= at);
+        match self.phase {
+            Phase::Holding { .. } if self.circumstances.may.is_none() => {
+                self.remove("this node is no longer eligible", true, effects);
+            }
+            Phase::Holding { renew_at, .. } => self.hold_on(renew_at, now, effects),
+            Phase::Off if is_lost => {
+                let next = self.heard.map_or(now, |heard| (heard + self.times.master_down).max(now)) + self.skew();
+                self.phase = Phase::Standby { next: next.max(self.not_before) };
+            }
+            Phase::Standby { .. } | Phase::Probing { .. } if !is_lost => {
+                self.phase = Phase::Off;
+                self.deference = Deference::default();
+                self.deference.begin(now);
+            }
+            Phase::Standby { next } if now >= next => self.probe(0, now, effects),
+            Phase::Probing { sent, next } if now >= next && sent < PROBES => self.probe(sent, now, effects),
+            Phase::Probing { next, .. } if now >= next => {
+                self.answered_since = None;
+                self.extend(true, now, effects);
+            }
+            Phase::Off => self.deference.look(self.heard, &self.times, now),
+            Phase::Standby { .. } | Phase::Probing { .. } | Phase::Removing { .. } => {}
+        }
+    }
+
+    fn probe(&mut self, sent: u32, now: BootInstant, effects: &mut Vec<FallbackEffect>) {
+        effects.push(FallbackEffect::Probe { all: true });
+        // Advertise only with the last probe. A director whose probes keep being answered would
+        // otherwise hold back worse directors in another partition indefinitely.
+        if sent + 1 == PROBES {
+            self.tell_all(Standing::Looks, effects);
+        }
+        self.phase = Phase::Probing { sent: sent + 1, next: now + self.times.probe };
+    }
+
+    /// Every renewal probes again, because two partitions may have merged and announcements are
+    /// rare.
+    fn hold_on(&mut self, renew_at: BootInstant, now: BootInstant, effects: &mut Vec<FallbackEffect>) {
+        let is_answered = self.begins_at().is_none_or(|at| now < at);
+        self.answered_since = self.answered_since.or(Some(now)).filter(|_| is_answered);
+        if self.answered_since.is_some_and(|since| now >= since + self.times.until_a_lease) {
+            return self.remove("quorum is back, but the lease was not granted", true, effects);
+        }
+        if now >= renew_at {
+            self.extend(false, now, effects);
+            effects.push(FallbackEffect::Probe { all: false });
+        }
+    }
+
+    fn extend(&mut self, fresh: bool, now: BootInstant, effects: &mut Vec<FallbackEffect>) {
+        let until = now + self.times.ttl;
+        self.phase = Phase::Holding { until, renew_at: now + self.times.advert };
+        effects.push(FallbackEffect::Take { until, fresh });
+        self.tell_all(Standing::FallsBack, effects);
+    }
+
+    fn remove(&mut self, why: &'static str, of_own_accord: bool, effects: &mut Vec<FallbackEffect>) {
+        effects.push(FallbackEffect::Remove { why });
+        self.phase = Phase::Removing { of_own_accord };
+    }
+
+    fn tell_all(&self, standing: Standing, effects: &mut Vec<FallbackEffect>) {
+        let others = self.candidates.iter().filter(|node| **node != self.me);
+        effects.extend(others.map(|to| FallbackEffect::Send { to: *to, standing }));
+    }
+
+    /// Start of fallback mode if no majority responds first. `None` if one responds or this node is
+    /// not eligible.
+    fn begins_at(&self) -> Option<BootInstant> {
+        let Circumstances { may, lease, unanswered_since, was_answered } = self.circumstances;
+        let wait = if was_answered { self.times.silence } else { self.times.silence_at_first };
+        unanswered_since.filter(|_| may.is_some() && lease == LeaseSide::Free).map(|since| since + wait)
+    }
+
+    /// Time to probe if the holder that just advertised goes silent (`Active_Down_Interval`, RFC
+    /// 9568 §6.1).
+    fn after_the_holder(&self, now: BootInstant) -> BootInstant {
+        (now + self.times.master_down + self.skew()).max(self.not_before)
+    }
+
+    fn rank(&self, node: NodeId) -> usize {
+        self.candidates.iter().position(|candidate| *candidate == node).unwrap_or(self.candidates.len())
+    }
+
+    /// Number of directors that go first: the better-ranked ones, plus all candidates if this node
+    /// is degraded.
+    fn directors_before(&self) -> u32 {
+        let is_well = self.circumstances.may == Some(Fitness::WELL);
+        let before = self.rank(self.me) + if is_well { 0 } else { self.candidates.len() };
+        u32::try_from(before.min(64)).expect("at most 64")
+    }
+
+    fn skew(&self) -> std::time::Duration {
+        self.times.skew * self.directors_before()
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,123 @@
+//! Tracks the addresses that a holder requests and those that its lease covers.
+
+use super::{Holder, HolderEffect, HolderPhase};
+use lvs_base::clock::BootInstant;
+use crate::lease::message::Round;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    sync::Arc,
+};
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Addresses {
+    /// Requested addresses, each with the first round of its current run of requests. Earlier
+    /// grants do not count: a request without the address has freed it since.
+    wanted: BTreeMap<IpAddr, Round>,
+    /// The same addresses, in the form that requests carry.
+    asked: Arc<BTreeSet<IpAddr>>,
+    /// Addresses covered by the lease. A round is won only if it grants all of them.
+    leased: BTreeSet<IpAddr>,
+    /// See [`Holder::needs_no_address`].
+    are_unneeded: bool,
+}
+
+impl Addresses {
+    /// Sets the addresses to request from round `next` on. Returns true if the set changed.
+    fn are(&mut self, wanted: &BTreeSet<IpAddr>, next: Round) -> bool {
+        let before = self.wanted.len();
+        self.wanted.retain(|address, _| wanted.contains(address));
+        self.leased.retain(|address| wanted.contains(address));
+        let mut changed = self.wanted.len() < before;
+        for address in wanted {
+            self.wanted.entry(*address).or_insert_with(|| {
+                changed = true;
+                next
+            });
+        }
+        if changed {
+            self.asked = Arc::new(wanted.clone());
+        }
+        changed
+    }
+
+    /// Returns true if a lease of just these addresses is worth holding.
+    pub fn suffice(&self, addresses: &BTreeSet<IpAddr>) -> bool {
+        self.are_unneeded || !addresses.is_empty()
+    }
+
+    /// Returns true if all of the group's addresses have moved to other groups.
+    pub fn are_elsewhere(&self) -> bool {
+        self.wanted.is_empty() && !self.are_unneeded
+    }
+
+    pub fn wanted(&self) -> Arc<BTreeSet<IpAddr>> {
+        Arc::clone(&self.asked)
+    }
+
+    pub fn asked(&self) -> &Arc<BTreeSet<IpAddr>> {
+        &self.asked
+    }
+
+    pub fn leased(&self) -> &BTreeSet<IpAddr> {
+        &self.leased
+    }
+
+    /// Filters `won` to the addresses for which `round` counts.
+    pub fn counting(&self, won: impl Iterator<Item = IpAddr>, round: Round) -> BTreeSet<IpAddr> {
+        won.filter(|address| self.wanted.get(address).is_some_and(|first| *first <= round)).collect()
+    }
+
+    pub fn are_all_leased(&self) -> bool {
+        self.leased.len() == self.wanted.len()
+    }
+
+    pub fn lease(&mut self, addresses: BTreeSet<IpAddr>) {
+        self.leased = addresses;
+    }
+}
+
+impl Holder {
+    /// Addresses that may be on the interface while in
+    /// [`HolderState::Holding`](super::HolderState::Holding).
+    pub fn leased(&self) -> &BTreeSet<IpAddr> {
+        self.addresses.leased()
+    }
+
+    /// Marks the group as configured without addresses, so only its name is leased. Call before the
+    /// first event.
+    pub fn needs_no_address(&mut self) {
+        self.addresses.are_unneeded = true;
+    }
+
+    /// Returns true if a majority refused the last round because the group or its addresses are
+    /// promised to another node.
+    pub fn is_elsewhere(&self) -> bool {
+        self.elsewhere && matches!(self.phase, HolderPhase::Waiting { .. } | HolderPhase::Asking)
+    }
+
+    /// A change is sent to the voters immediately.
+    pub(super) fn addresses_are(&mut self, wanted: &BTreeSet<IpAddr>, now: BootInstant, effects: &mut Vec<HolderEffect>) {
+        let changed = self.addresses.are(wanted, self.rounds.next());
+        if changed && matches!(self.phase, HolderPhase::Holding { .. }) {
+            self.renew(now, effects);
+        }
+    }
+
+    /// If another group on this node holds addresses of this one, the holder skips the wait for its
+    /// rank.
+    pub(super) fn inherits(&mut self, inherits: bool, now: BootInstant) {
+        let begins = inherits && !self.inherits;
+        self.inherits = inherits;
+        if let HolderPhase::Waiting { .. } = self.phase
+            && begins
+        {
+            self.phase = HolderPhase::Waiting { retry_at: self.turn(self.rank.turn_of_an_heir(now)) };
+        }
+    }
+
+    /// Renews early if addresses are missing: another candidate may just have released them.
+    pub(super) fn ask_for_what_is_missing(&mut self) {
+        self.asks_soon = self.addresses.leased.len() < self.addresses.wanted.len();
+    }
+}

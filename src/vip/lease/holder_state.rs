@@ -1,0 +1,137 @@
+//! Inputs, effects, state and timing of the holder state machine.
+
+use lvs_model::LeaseMembership;
+use super::message::LeaseMessage;
+use lvs_base::clock::BootInstant;
+use lvs_model::{Fitness, NodeId};
+use std::{collections::BTreeSet, net::IpAddr, time::Duration};
+
+/// An input of the holder.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum HolderEvent {
+    /// The effective Raft membership, from the worker.
+    Membership(LeaseMembership),
+    /// The group's candidates from the worker, best first.
+    Candidates(Vec<NodeId>),
+    /// The addresses to request: those configured for the group, plus any still on the interface
+    /// for it.
+    Addresses(BTreeSet<IpAddr>),
+    /// True if this node holds some of the group's addresses under another group's lease. It then
+    /// does not wait for better candidates.
+    Inherits(bool),
+    /// True if this node is ready to forward. If not, the holder releases the group and hands over.
+    Ready(bool),
+    /// This node's fitness for the group. A degraded holder hands over to a fitter candidate.
+    Fitness(Fitness),
+    /// A message from a guard.
+    Heard {
+        from: NodeId,
+        message: LeaseMessage,
+    },
+    /// [`HolderEffect::Install`] completed.
+    Installed,
+    /// [`HolderEffect::Remove`] or [`HolderEffect::HandOver`] completed.
+    Removed,
+    /// The kernel rejected [`HolderEffect::Install`].
+    InstallFailed,
+    /// Hand over to this candidate if it offers within `OFFERS_WITHIN_TTLS`.
+    SwitchOver(NodeId),
+    /// Release permanently and hand over: on shutdown, on `leave`, or when the group is deleted.
+    Retire,
+    /// Another lease of this node is being renewed. Renew this one too, unless it was just renewed.
+    Renew,
+    /// The local voter has promised the group to another node until this time. Sent when a request
+    /// is due and `Holder::may_pause` is true, and when such a promise ends early.
+    PromisedUntil(BootInstant),
+    /// A deadline passed.
+    Tick,
+}
+
+/// An action for the driver. The driver confirms every [`HolderEffect::Install`],
+/// [`HolderEffect::Remove`] and [`HolderEffect::HandOver`] exactly once, in order.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum HolderEffect {
+    /// Send a message. If `to` is this node, the driver passes it to the local voter.
+    Send {
+        to: NodeId,
+        message: LeaseMessage,
+    },
+    /// Add or refresh the addresses in `Holder::leased`, with a kernel lifetime that outlasts
+    /// `until`. Confirm with [`HolderEvent::Installed`] or [`HolderEvent::InstallFailed`]. After
+    /// `until` the driver must report failure instead of trying.
+    Install {
+        /// Lease expiry on this node's clock.
+        until: BootInstant,
+        /// True for a newly won lease: announce and report the VIP.
+        fresh: bool,
+        /// Informational only.
+        epoch: u64,
+    },
+    /// The lease of the same addresses was extended. If their kernel lifetime ends earlier, refresh
+    /// them and confirm as for [`HolderEffect::Install`].
+    Prolong {
+        /// Lease expiry on this node's clock.
+        until: BootInstant,
+        epoch: u64,
+    },
+    /// Remove the VIP now. Retry until it is gone, then confirm with [`HolderEvent::Removed`].
+    Remove {
+        /// One-line reason for the log.
+        why: &'static str,
+    },
+    /// Release gracefully: the VIP may stay on the interface briefly, provided that this node no
+    /// longer answers for it. Confirm with [`HolderEvent::Removed`] once it is fenced or removed.
+    HandOver {
+        /// One-line reason for the log.
+        why: &'static str,
+        /// Remove the VIP if it is not fenced by this time, because the lease is about to expire.
+        by: BootInstant,
+    },
+}
+
+/// The holder's state as its driver sees it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum HolderState {
+    /// Not eligible or not ready.
+    Idle,
+    /// Trying to win the lease.
+    Asking,
+    Holding {
+        /// Lease expiry on this node's clock.
+        until: BootInstant,
+        /// Informational only.
+        epoch: u64,
+    },
+    /// Waiting for the driver to confirm the removal.
+    Removing,
+    /// Released permanently.
+    Retired,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct LeaseTiming {
+    /// Lease duration to request.
+    pub ttl: Duration,
+    /// Removal reserve: the holder starts removing the VIP this long before the lease expires.
+    pub removal: Duration,
+    /// Delay between consecutive ranks of candidates.
+    pub step: Duration,
+}
+
+impl LeaseTiming {
+    /// Derives the timing from a ttl.
+    pub fn of(ttl: Duration) -> Self {
+        Self { ttl, removal: (ttl / 20).max(Duration::from_millis(10)), step: (ttl / 60).max(Duration::from_millis(5)) }
+    }
+
+    /// Interval between renewals, and the timeout for responses.
+    pub(super) fn renewal_interval(&self) -> Duration {
+        self.ttl / 4
+    }
+
+    /// Minimum interval between requests. Well under a step, so that a quick retry comes before the
+    /// next candidate's turn.
+    pub(super) fn shortest_pause(&self) -> Duration {
+        self.step / 4
+    }
+}

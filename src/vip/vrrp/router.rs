@@ -1,0 +1,279 @@
+//! The VRRP state machine of RFC 9568 §6.4 (version 3) and RFC 3768 §6.4 (version 2).
+//!
+//! It is stricter than the RFCs when others must consider this Master dead. A Master that was
+//! paused long enough for a takeover, or that cannot send while another Master exists, removes its
+//! addresses and becomes Backup.
+
+use lvs_model::vrrp_router::{Advertisement, OWNER, RESIGNS, VrrpVersion, RouterSettings};
+use lvs_base::clock::BootInstant;
+use std::{net::IpAddr, time::Duration};
+
+mod discard;
+mod events;
+mod times;
+mod watch;
+
+pub use events::{DiscardReason, RouterEffect, RouterEvent, RouterState};
+use watch::Watch;
+
+/// Number of master-down intervals without preemption after the kernel rejects the addresses,
+/// sending fails, or a switchover. Otherwise a router with a high priority would keep taking the
+/// addresses back.
+const YIELDS: u32 = 10;
+
+/// The state, with its timers.
+#[derive(Clone, Copy, Debug)]
+enum Phase {
+    Down,
+    Backup(Watch),
+    Master {
+        /// Time of the next advertisement (`Adver_Timer`).
+        next: BootInstant,
+        /// Time by which others may have taken over, unless it advertises again.
+        until: BootInstant,
+    },
+}
+
+/// The state machine of one virtual router.
+#[derive(Clone, Debug)]
+pub struct Router {
+    settings: RouterSettings,
+    /// Source address of sent packets. Breaks ties between equal priorities.
+    source: IpAddr,
+    /// Effective priority, after tracks and fitness.
+    priority: u8,
+    phase: Phase,
+    /// Earliest time to become Master again after the kernel rejected the addresses.
+    not_before: BootInstant,
+    /// No preemption before this time.
+    yields_until: BootInstant,
+    /// The last other Master seen, and when it times out.
+    other: Option<(IpAddr, BootInstant)>,
+}
+
+impl Router {
+    /// Creates a router in [`RouterState::Down`] that sends from `source`.
+    pub fn new(settings: RouterSettings, source: IpAddr) -> Self {
+        Self {
+            source,
+            priority: settings.priority,
+            phase: Phase::Down,
+            not_before: BootInstant::default(),
+            yields_until: BootInstant::default(),
+            other: None,
+            settings,
+        }
+    }
+
+    /// Handles one event and returns its effects in order. `now` must be monotonic.
+    pub fn step(&mut self, event: RouterEvent, now: BootInstant) -> Vec<RouterEffect> {
+        let mut effects = self.notice_a_pause(now);
+        effects.extend(match event {
+            RouterEvent::Startup { preempt_now } => self.start(preempt_now, now),
+            RouterEvent::Shutdown => self.resign("virtual router was shut down", Phase::Down),
+            RouterEvent::Heard { advertisement, source } => self.hear(&advertisement, source, now),
+            RouterEvent::Look => self.look(now),
+            RouterEvent::PriorityIs(priority) => self.set_priority(priority),
+            RouterEvent::SourceIs(source) => self.set_source(source),
+            RouterEvent::Refused => self.wait_after_refusal(now),
+            RouterEvent::StepBack => self.step_back(now),
+            RouterEvent::GiveWay => self.give_way(now),
+            RouterEvent::Unsent(to) => self.notice_silence(&to, now),
+        });
+        effects
+    }
+
+    /// Time of the next [`RouterEvent::Tick`]. May be in the past after any event.
+    pub fn deadline(&self) -> Option<BootInstant> {
+        match self.phase {
+            Phase::Down => None,
+            Phase::Backup(watch) => Some(watch.end(self.settings.version, self.priority).max(self.not_before)),
+            Phase::Master { next, .. } => Some(next),
+        }
+    }
+
+    pub fn state(&self) -> RouterState {
+        match self.phase {
+            Phase::Down => RouterState::Down,
+            Phase::Backup(_) => RouterState::Backup,
+            Phase::Master { .. } => RouterState::Master,
+        }
+    }
+
+    pub fn settings(&self) -> &RouterSettings {
+        &self.settings
+    }
+
+    /// Applies new settings and keeps the state. Their priority applies until the next
+    /// [`RouterEvent::SetPriority`].
+    pub fn set_settings(&mut self, settings: RouterSettings) {
+        if let Phase::Master { next, .. } = &mut self.phase
+            && self.settings != settings
+        {
+            // Advertise now: the others may already use a shorter interval.
+            *next = BootInstant::default();
+        }
+        (self.priority, self.settings) = (settings.priority, settings);
+    }
+
+    /// Runs before every event, because others may have taken over from a paused Master.
+    fn notice_a_pause(&mut self, now: BootInstant) -> Vec<RouterEffect> {
+        match self.phase {
+            Phase::Master { until, .. } if now >= until => {
+                self.phase = Phase::Backup(Watch::new(self.settings.interval, now));
+                vec![RouterEffect::Remove { why: "missed the advertisement deadline; another router may be master" }]
+            }
+            Phase::Master { .. } | Phase::Down | Phase::Backup(_) => vec![],
+        }
+    }
+
+    /// RFC 3768 §6.4.1, RFC 9568 §6.4.1.
+    fn start(&mut self, preempt_now: bool, now: BootInstant) -> Vec<RouterEffect> {
+        match self.phase {
+            Phase::Down if self.settings.is_owner() => self.advertise(now + self.settings.interval, now),
+            Phase::Down => {
+                let watch = Watch::new(self.settings.interval, now);
+                self.phase = Phase::Backup(if preempt_now { watch.that_preempts_now() } else { watch });
+                vec![]
+            }
+            Phase::Backup(_) | Phase::Master { .. } => vec![],
+        }
+    }
+
+    fn hear(&mut self, heard: &Advertisement, source: IpAddr, now: BootInstant) -> Vec<RouterEffect> {
+        let discard = discard::reason(&self.settings, self.source, heard, source);
+        if discard.is_none() {
+            self.other = (heard.priority != RESIGNS).then(|| (source, now + heard.interval * 3));
+        }
+        match (self.phase, discard) {
+            (Phase::Down, _) => vec![],
+            (Phase::Backup(_) | Phase::Master { .. }, Some(why)) => vec![RouterEffect::Discard { why }],
+            (Phase::Backup(watch), None) => {
+                self.phase = Phase::Backup(self.watch_on(watch, heard, now));
+                vec![]
+            }
+            (Phase::Master { next, .. }, None) => self.defend(next, heard, source, now),
+        }
+    }
+
+    /// Handles an advertisement as Backup (RFC 3768 §6.4.2, RFC 9568 §6.4.2).
+    fn watch_on(&self, mut watch: Watch, heard: &Advertisement, now: BootInstant) -> Watch {
+        let is_owner = self.settings.is_owner();
+        if heard.priority == RESIGNS {
+            watch.resigns(now);
+        } else if heard.priority >= self.priority || now < self.yields_until || !(self.settings.preempts || is_owner) {
+            watch.follow(heard.interval, now);
+        } else {
+            let delay = if is_owner { Duration::ZERO } else { self.settings.preempt_delay };
+            watch.tolerate(heard.interval, delay, now);
+        }
+        watch
+    }
+
+    /// Handles an advertisement as Master (RFC 3768 §6.4.3, RFC 9568 §6.4.3). `next` is the
+    /// advertisement timer.
+    fn defend(&mut self, next: BootInstant, heard: &Advertisement, source: IpAddr, now: BootInstant) -> Vec<RouterEffect> {
+        if heard.priority == RESIGNS {
+            return self.advertise(now + self.settings.interval, now);
+        }
+        if (heard.priority, source) > (self.priority, self.source) {
+            self.phase = Phase::Backup(Watch::new(heard.interval, now));
+            return vec![RouterEffect::Remove { why: "a router with a higher priority or address is master" }];
+        }
+        let mut effects = match self.settings.version {
+            VrrpVersion::V2(_) => vec![],
+            // A responding advertisement does not reset the timer.
+            VrrpVersion::V3 => self.advertise(next, now),
+        };
+        effects.push(RouterEffect::Announce);
+        effects
+    }
+
+    fn look(&mut self, now: BootInstant) -> Vec<RouterEffect> {
+        let is_due = self.deadline().is_some_and(|deadline| now >= deadline);
+        if is_due { self.advertise(now + self.settings.interval, now) } else { vec![] }
+    }
+
+    /// Becomes or stays Master, with the next advertisement at `next`. Sends first, so that a
+    /// lower-priority Master removes the addresses before they are announced here.
+    fn advertise(&mut self, next: BootInstant, now: BootInstant) -> Vec<RouterEffect> {
+        let fresh = self.state() != RouterState::Master;
+        let until = now + times::all_have_taken_over(self.settings.version, self.settings.interval);
+        self.phase = Phase::Master { next, until };
+        vec![RouterEffect::Send { priority: self.priority }, RouterEffect::Hold { until, fresh }]
+    }
+
+    /// Enters `phase`. A Master removes the addresses before it advertises priority 0.
+    fn resign(&mut self, why: &'static str, phase: Phase) -> Vec<RouterEffect> {
+        match std::mem::replace(&mut self.phase, phase) {
+            Phase::Master { .. } => vec![RouterEffect::Remove { why }, RouterEffect::Send { priority: RESIGNS }],
+            Phase::Down | Phase::Backup(_) => vec![],
+        }
+    }
+
+    fn wait_after_refusal(&mut self, now: BootInstant) -> Vec<RouterEffect> {
+        match self.phase {
+            Phase::Master { .. } => {
+                let interval = self.settings.interval;
+                let master_down = times::master_down(self.settings.version, self.priority, interval);
+                (self.not_before, self.yields_until) = (now + master_down, now + master_down * YIELDS);
+                self.resign("the kernel rejected the addresses", Phase::Backup(Watch::new(interval, now)))
+            }
+            Phase::Down | Phase::Backup(_) => vec![],
+        }
+    }
+
+    fn step_back(&mut self, now: BootInstant) -> Vec<RouterEffect> {
+        match self.phase {
+            Phase::Master { .. } => {
+                let watch = Watch::new(self.settings.interval, now);
+                self.resign("another VIP group in the sync group cannot be master here", Phase::Backup(watch))
+            }
+            Phase::Down | Phase::Backup(_) => vec![],
+        }
+    }
+
+    /// Resigns in favour of the next router, whatever its priority. If there is none, this one
+    /// becomes Master again.
+    fn give_way(&mut self, now: BootInstant) -> Vec<RouterEffect> {
+        match self.phase {
+            Phase::Master { .. } => {
+                let interval = self.settings.interval;
+                self.yields_until = now + times::master_down(self.settings.version, self.priority, interval) * YIELDS;
+                self.resign("switchover to another router", Phase::Backup(Watch::new(interval, now)))
+            }
+            Phase::Down | Phase::Backup(_) => vec![],
+        }
+    }
+
+    /// Handles a send failure. A Master that cannot receive this one's advertisements will not
+    /// yield, so this one does. Without another Master it stays.
+    fn notice_silence(&mut self, to: &[IpAddr], now: BootInstant) -> Vec<RouterEffect> {
+        let other = self.other.filter(|(_, until)| now < *until).map(|(other, _)| other);
+        let is_deaf = other.is_some_and(|other| to.iter().any(|to| to.is_multicast() || *to == other));
+        match self.phase {
+            Phase::Master { .. } if is_deaf => {
+                let interval = self.settings.interval;
+                self.yields_until = now + times::master_down(self.settings.version, self.priority, interval) * YIELDS;
+                self.phase = Phase::Backup(Watch::new(interval, now));
+                vec![RouterEffect::Remove { why: "cannot send advertisements, and another router is master" }]
+            }
+            Phase::Master { .. } | Phase::Down | Phase::Backup(_) => vec![],
+        }
+    }
+
+    fn set_priority(&mut self, priority: u8) -> Vec<RouterEffect> {
+        if !self.settings.is_owner() {
+            self.priority = priority.clamp(1, OWNER - 1);
+        }
+        vec![]
+    }
+
+    fn set_source(&mut self, source: IpAddr) -> Vec<RouterEffect> {
+        self.source = source;
+        vec![]
+    }
+}
+
+#[cfg(test)]
+mod tests;

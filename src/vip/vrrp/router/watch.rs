@@ -1,0 +1,55 @@
+//! A Backup's master-down timer.
+
+use super::times;
+use lvs_base::clock::BootInstant;
+use lvs_model::vrrp_router::VrrpVersion;
+use std::time::Duration;
+
+/// The deadline is computed on demand, because the priority can change while the timer runs.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Watch {
+    /// Time of the last reset.
+    since: BootInstant,
+    /// The Master's interval (`Master_Adver_Interval`, `Active_Adver_Interval`).
+    interval: Duration,
+    /// The Master resigned, so only the skew remains.
+    has_resigned: bool,
+    /// End of the preemption delay. `None` until a lower-priority Master is seen.
+    preempts_at: Option<BootInstant>,
+}
+
+impl Watch {
+    /// Starts with the Master's assumed interval.
+    pub fn new(interval: Duration, now: BootInstant) -> Self {
+        Self { since: now, interval, has_resigned: false, preempts_at: None }
+    }
+
+    /// Skips the preemption delay.
+    pub fn that_preempts_now(self) -> Self {
+        Self { preempts_at: Some(self.since), ..self }
+    }
+
+    /// Takeover time for a Backup with this priority.
+    pub fn end(&self, version: VrrpVersion, priority: u8) -> BootInstant {
+        let wait = if self.has_resigned { times::skew } else { times::master_down };
+        self.since + wait(version, priority, self.interval)
+    }
+
+    pub fn resigns(&mut self, now: BootInstant) {
+        (self.since, self.has_resigned) = (now, true);
+    }
+
+    /// Resets the timer for a Master that is not to be preempted.
+    pub fn follow(&mut self, interval: Duration, now: BootInstant) {
+        *self = Self::new(interval, now);
+    }
+
+    /// Handles a lower-priority Master. Its advertisements reset the timer only until `delay` has
+    /// passed.
+    pub fn tolerate(&mut self, interval: Duration, delay: Duration, now: BootInstant) {
+        let preempts_at = *self.preempts_at.get_or_insert(now + delay);
+        if now < preempts_at {
+            *self = Self { preempts_at: Some(preempts_at), ..Self::new(interval, now) };
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! Signs and verifies advertisements, compatibly with `auth_hmac` of keepalived 2.4.2 and later
+//! (draft-cassen-vrrp-auth-hmac).
+
+use lvs_model::vrrp_router::Advertisement;
+use super::{replay::{ReplayMarks, Sequence}, wire::{CHECKSUM, TRAILER_BYTES, Trailer, is_signed, unsummed}};
+use lvs_model::{VrrpHmac, VrrpHmacMode, VrrpKey};
+use ring::hmac::{Context, HMAC_SHA256, Key};
+use std::{net::IpAddr, time::Duration};
+use subtle::ConstantTimeEq;
+
+/// The only scheme: HMAC-SHA-256, truncated to 16 bytes.
+const SCHEME: u8 = 1;
+const HMAC_BYTES: usize = 16;
+/// Trailer bytes before the HMAC: scheme, key id, two zeros and the sequence number.
+const SIGNED_BYTES: usize = TRAILER_BYTES - HMAC_BYTES;
+
+/// A received message including its trailer.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct SignedMessage(Vec<u8>);
+
+impl SignedMessage {
+    /// Wraps a payload that was already decoded. Returns `None` if it is unsigned.
+    pub fn of(payload: &[u8], source: IpAddr) -> Option<Self> {
+        is_signed(payload, source).then(|| Self(payload.to_vec()))
+    }
+}
+
+/// A problem with an advertisement's signature.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub enum SignatureFlaw {
+    /// Unsigned, but accepted in permissive mode.
+    Tolerated,
+    /// Unsigned.
+    Missing,
+    /// Unknown signature scheme.
+    Scheme,
+    /// The timestamp is outside the time window.
+    Time,
+    /// Unknown key id.
+    KeyId,
+    /// The HMAC does not match the key, message and sender.
+    Wrong,
+    /// The sequence number is not newer than the sender's last.
+    Replayed,
+}
+
+/// Signs an advertisement from `source` and advances the sequence number `last`. Returns `None` if
+/// it is to be sent unsigned.
+pub fn sign(
+    advertisement: &Advertisement,
+    source: IpAddr,
+    hmac: &VrrpHmac,
+    last: &mut Option<Sequence>,
+    unix: Duration,
+) -> Option<Trailer> {
+    let key = hmac.keys.get(&hmac.active_key).and_then(VrrpKey::expose).filter(|_| hmac.mode != VrrpHmacMode::ReceiveOnly)?;
+    let sequence = *last.insert(Sequence::next(*last, unix, hmac.time_window));
+    let mut message = unsummed(advertisement);
+    let begin = message.len();
+    message.extend([SCHEME, hmac.active_key, 0, 0]);
+    message.extend(sequence.to_bytes());
+    message.extend(code(key, &message, source));
+    message[begin..].first_chunk().copied().map(Trailer)
+}
+
+/// Verifies a message from `source` and returns the problem, if any. Cheap checks come before the
+/// HMAC.
+pub fn flaw(
+    message: Option<&SignedMessage>,
+    source: IpAddr,
+    hmac: &VrrpHmac,
+    marks: &mut ReplayMarks,
+    unix: Duration,
+) -> Option<SignatureFlaw> {
+    let Some(SignedMessage(message)) = message else {
+        return match hmac.mode {
+            VrrpHmacMode::ReceiveOnly => None,
+            VrrpHmacMode::Permissive => Some(SignatureFlaw::Tolerated),
+            VrrpHmacMode::Enforce => Some(SignatureFlaw::Missing),
+        };
+    };
+    let (signed, received) = message.split_at(message.len() - HMAC_BYTES);
+    let Some([SCHEME, id, 0, 0, sequence @ ..]) = signed.last_chunk::<SIGNED_BYTES>() else {
+        return Some(SignatureFlaw::Scheme);
+    };
+    let sequence = Sequence::from_bytes(*sequence);
+    if hmac.time_window.is_some_and(|window| sequence.is_beyond(window, unix)) {
+        return Some(SignatureFlaw::Time);
+    }
+    // A redacted key has no bytes, so anyone could sign with it.
+    let Some(key) = hmac.keys.get(id).and_then(VrrpKey::expose) else { return Some(SignatureFlaw::KeyId) };
+    if !bool::from(code(key, signed, source).as_slice().ct_eq(received)) {
+        return Some(SignatureFlaw::Wrong);
+    }
+    let is_new = marks.take(source, sequence, hmac.time_window, unix);
+    (!is_new).then_some(SignatureFlaw::Replayed)
+}
+
+/// Computes the HMAC over the sender's address, the message and the start of its trailer. The
+/// checksum counts as zero, because the kernel may fill it in after signing.
+fn code(key: &[u8], signed: &[u8], source: IpAddr) -> [u8; HMAC_BYTES] {
+    let mut address = [0; 16];
+    let family = match source {
+        IpAddr::V4(source) => {
+            address[..4].copy_from_slice(&source.octets());
+            4
+        }
+        IpAddr::V6(source) => {
+            address = source.octets();
+            6
+        }
+    };
+    let (version, vrid) = (signed[0] >> 4, signed[1]);
+    let mut context = Context::with_key(&Key::new(HMAC_SHA256, key));
+    context.update(&[family, version, vrid, 0]);
+    context.update(&address);
+    context.update(&signed[..CHECKSUM.start]);
+    context.update(&[0; CHECKSUM.end - CHECKSUM.start]);
+    context.update(&signed[CHECKSUM.end..]);
+    context.update(&[0; HMAC_BYTES]);
+    *context.sign().as_ref().first_chunk().expect("a SHA-256 has 32 bytes")
+}
+
+#[cfg(test)]
+mod tests;

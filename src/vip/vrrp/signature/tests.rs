@@ -1,0 +1,157 @@
+//! Signature tests with published test vectors.
+
+use super::*;
+use lvs_model::vrrp_router::{Authentication, RouterSettings, VrrpVersion};
+use crate::vrrp::{ChecksumForm, MULTICAST_V4, decode, encode_signed};
+use data_encoding::HEXLOWER;
+use std::net::Ipv4Addr;
+
+/// Vectors from the draft's appendix, which keepalived's own test uses: key 1 is 00 01 … 1f, VRID
+/// 51, priority 200, interval 1 s. An independent Python script (`hmac`, `hashlib`) computed the
+/// same HMACs. None was captured from a running keepalived.
+const SIGNED_V4: (&str, &str, &str) =
+    ("198.51.100.10", "224.0.0.18", "3133c80100644402c00002640101000068000000800000001b84bc4e8e43892dc6d98448f8ee2265");
+const SIGNED_V6: (&str, &str, &str) = (
+    "fe80::10",
+    "fe80::20",
+    "3133c8010064a2e9fe800000000000000000000000000100010100006800000080000000c8c56146ebfd66ee10ec4d8186461b78",
+);
+/// Signing time of the vectors.
+const THEN: Duration = Duration::from_millis(0x6800_0000 * 1000 + 500);
+
+fn hmac(mode: VrrpHmacMode) -> VrrpHmac {
+    let key = |first: u8| VrrpKey::new((first..first + 32).collect()).unwrap();
+    let time_window = Some(Duration::from_secs(5));
+    VrrpHmac { keys: [(1, key(0)), (2, key(1))].into(), active_key: 1, mode, time_window }
+}
+
+fn ip(text: &str) -> IpAddr {
+    text.parse().unwrap()
+}
+
+fn bytes(hex: &str) -> Vec<u8> {
+    HEXLOWER.decode(hex.as_bytes()).unwrap()
+}
+
+/// Verifies with empty replay state.
+fn flaw_of(payload: &[u8], source: &str, hmac: &VrrpHmac, unix: Duration) -> Option<SignatureFlaw> {
+    let message = SignedMessage::of(payload, ip(source));
+    flaw(message.as_ref(), ip(source), hmac, &mut ReplayMarks::default(), unix)
+}
+
+#[test]
+fn keepalived_vectors_verify_and_encode_exactly() {
+    let hmac = hmac(VrrpHmacMode::Enforce);
+    for (source, destination, hex) in [SIGNED_V4, SIGNED_V6] {
+        let advertisement = decode(&bytes(hex), ip(source), ip(destination)).unwrap();
+        assert_eq!((advertisement.vrid, advertisement.priority), (51, 200));
+        assert_eq!(flaw_of(&bytes(hex), source, &hmac, THEN), None);
+        let trailer = sign(&advertisement, ip(source), &hmac, &mut None, THEN);
+        let written = encode_signed(&advertisement, trailer.as_ref(), ip(source), ip(destination), ChecksumForm::MessageOnly);
+        assert_eq!(HEXLOWER.encode(&written), hex);
+    }
+}
+
+#[test]
+fn v2_trailer_follows_empty_password() {
+    let (hmac, source) = (hmac(VrrpHmacMode::Enforce), "10.9.0.1");
+    let settings = RouterSettings::new(VrrpVersion::V2(Authentication::None), 51, vec![ip("10.9.0.100")]).unwrap();
+    let advertisement = settings.advertisement(100);
+    let trailer = sign(&advertisement, ip(source), &hmac, &mut None, THEN).unwrap();
+    let payload = encode_signed(&advertisement, Some(&trailer), ip(source), MULTICAST_V4.into(), ChecksumForm::PseudoHeader);
+    assert_eq!(payload.len(), 8 + 4 + 8 + 28);
+    assert_eq!(decode(&payload, ip(source), MULTICAST_V4.into()), Ok(advertisement));
+    assert_eq!(flaw_of(&payload, source, &hmac, THEN), None);
+}
+
+#[test]
+fn any_changed_byte_except_checksum_is_detected() {
+    let (source, _, hex) = SIGNED_V4;
+    let hmac = hmac(VrrpHmacMode::Enforce);
+    for at in 0..bytes(hex).len() {
+        let mut payload = bytes(hex);
+        payload[at] ^= 1;
+        let expected = match at {
+            // A different address count changes the expected length, so the message counts as
+            // unsigned.
+            3 => Some(SignatureFlaw::Missing),
+            6 | 7 => None,
+            12 | 14 | 15 => Some(SignatureFlaw::Scheme),
+            13 => Some(SignatureFlaw::KeyId),
+            // Changes the time by at least 256 seconds.
+            16..=18 => Some(SignatureFlaw::Time),
+            _ => Some(SignatureFlaw::Wrong),
+        };
+        assert_eq!(flaw_of(&payload, source, &hmac, THEN), expected, "byte {at}");
+    }
+}
+
+#[test]
+fn signature_is_bound_to_sender_and_key() {
+    let (source, _, hex) = SIGNED_V4;
+    let hmac = hmac(VrrpHmacMode::Enforce);
+    assert_eq!(flaw_of(&bytes(hex), "198.51.100.11", &hmac, THEN), Some(SignatureFlaw::Wrong));
+    let exchanged = VrrpHmac { keys: [(1, hmac.keys[&2].clone())].into(), ..hmac };
+    assert_eq!(flaw_of(&bytes(hex), source, &exchanged, THEN), Some(SignatureFlaw::Wrong));
+}
+
+#[test]
+fn redacted_key_neither_signs_nor_verifies() {
+    let (source, destination, hex) = SIGNED_V4;
+    let mut hidden = hmac(VrrpHmacMode::Enforce);
+    hidden.hide_keys();
+    let advertisement = decode(&bytes(hex), ip(source), ip(destination)).unwrap();
+    assert_eq!(sign(&advertisement, ip(source), &hidden, &mut None, THEN), None);
+    assert_eq!(flaw_of(&bytes(hex), source, &hidden, THEN), Some(SignatureFlaw::KeyId));
+}
+
+#[test]
+fn clock_skew_is_limited_by_time_window() {
+    let (source, _, hex) = SIGNED_V4;
+    let hmac = hmac(VrrpHmacMode::Enforce);
+    let timeless = VrrpHmac { time_window: None, ..hmac.clone() };
+    for (differs_s, expected) in [(5, None), (6, Some(SignatureFlaw::Time))] {
+        let differs = Duration::from_secs(differs_s);
+        for unix in [THEN + differs, THEN - differs] {
+            assert_eq!(flaw_of(&bytes(hex), source, &hmac, unix), expected);
+            assert_eq!(flaw_of(&bytes(hex), source, &timeless, unix), None);
+        }
+    }
+}
+
+#[test]
+fn replay_is_rejected_and_forgery_leaves_no_mark() {
+    let (source, _, hex) = SIGNED_V4;
+    let (hmac, mut marks) = (hmac(VrrpHmacMode::Enforce), ReplayMarks::default());
+    let mut hears = |payload: &[u8]| {
+        let message = SignedMessage::of(payload, ip(source));
+        flaw(message.as_ref(), ip(source), &hmac, &mut marks, THEN)
+    };
+    let mut forged = bytes(hex);
+    // A later sequence number, which would lock out the real sender.
+    forged[19] += 1;
+    assert_eq!(hears(&forged), Some(SignatureFlaw::Wrong));
+    assert_eq!([hears(&bytes(hex)), hears(&bytes(hex))], [None, Some(SignatureFlaw::Replayed)]);
+}
+
+#[test]
+fn adjacent_rollout_modes_interoperate() {
+    let source = IpAddr::from(Ipv4Addr::new(198, 51, 100, 10));
+    let modes = [VrrpHmacMode::ReceiveOnly, VrrpHmacMode::Permissive, VrrpHmacMode::Enforce];
+    let advertisement = decode(&bytes(SIGNED_V4.2), source, MULTICAST_V4.into()).unwrap();
+    let hears = |own: VrrpHmacMode, other: VrrpHmacMode| {
+        let trailer = sign(&advertisement, source, &hmac(other), &mut None, THEN);
+        let payload = encode_signed(&advertisement, trailer.as_ref(), source, MULTICAST_V4.into(), ChecksumForm::PseudoHeader);
+        flaw_of(&payload, "198.51.100.10", &hmac(own), THEN)
+    };
+    let [receive_only, permissive, enforce] = modes.map(|own| modes.map(|other| hears(own, other)));
+    assert_eq!(receive_only, [None; 3]);
+    assert_eq!(permissive, [Some(SignatureFlaw::Tolerated), None, None]);
+    assert_eq!(enforce, [Some(SignatureFlaw::Missing), None, None]);
+    // A wrong signature is rejected in every mode.
+    let mut payload = bytes(SIGNED_V4.2);
+    payload[2] = 255;
+    for mode in modes {
+        assert_eq!(flaw_of(&payload, "198.51.100.10", &hmac(mode), THEN), Some(SignatureFlaw::Wrong));
+    }
+}

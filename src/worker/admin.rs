@@ -1,0 +1,337 @@
+//! Implements the admin API. Reads are answered locally, changes go through Raft, and membership
+//! requests go to the worker's main loop.
+
+use super::{
+    answering::answering,
+    maintenance,
+    member::{Member, Stage},
+    node_maintenance_task,
+    orders::Order,
+    own_counters_task::ZeroCounters,
+    recovery_task,
+    refusals::refused,
+    security, switchover_task, verify_task,
+};
+use lvs_api::{AdminError, ApplyOutcome, BackupAnswer, CHANGE_DEADLINE, FinishAnswer, IdentityMade, IdentityRequest, IdentityStatus, InitAnswer, JoinAnswer, LeaveRequest, LifecycleAdmin, MachinesAdmin, MaintenanceAnswer, MaintenanceList, MaintenanceRequest, MembersAdmin, NextHolder, NodeIpvs, NodeMaintenanceAnswer, NodeMaintenanceRequest, NodeTable, NodeZeroed, RecoverAnswer, RulesAdmin, SecurityAdmin, ServersAdmin, Status, SwitchoverAnswer, SwitchoverRequest, TokenMade, TokenRequest, TokenStatus, UpgradeStatus, VipsAdmin, WithdrawAnswer, ZeroRequest, verification::Verification};
+use lvs_base::{build_info, clock::{BootClock, Clock, unix_ms}};
+use lvs_model::{shared::Shared, config::AgentConfig, codec, IdentityName, Level, NodeName, Problem, Roles, ServiceName, TokenId, VipName, state::{Command, CommandRefusal, RuleSet, RulesEdit, SecurityChange, Warning}};
+use lvs_events::EventHistory;
+use lvs_dataplane::kernel::listing::{IpvsState, WantedConnections};
+use lvs_transport::token::JoinToken;
+use lvs_cluster::{members::Backup, raft::{Committed, ProposeError}};
+use crate::{status::{self, conditions::node::LocalProblem, warnings::warnings}, verify::{Answer, Question}};
+use async_trait::async_trait;
+use std::{
+    collections::BTreeMap,
+    net::SocketAddr,
+    sync::{Arc, Mutex, PoisonError},
+};
+use tokio::{
+    sync::{mpsc, oneshot, watch},
+    task::spawn_blocking,
+};
+use zeroize::Zeroizing;
+
+/// The admin API's backend.
+pub struct Agent {
+    config: Arc<AgentConfig>,
+    seen: Seen,
+    orders: mpsc::Sender<Order>,
+    /// Start times, by condition code, of the problems that last as long as this worker.
+    first_seen: Mutex<BTreeMap<&'static str, u64>>,
+}
+
+/// The worker state that the admin API reads.
+pub struct Seen {
+    /// The version of the guard that started this worker.
+    pub guard_version: String,
+    /// Holds the running member, if any.
+    pub stage: watch::Receiver<Stage>,
+    /// True while an administrator has withdrawn this node.
+    pub withdrawn: watch::Receiver<bool>,
+    /// The reason why the kernel cannot fence VIPs at lease expiry, if any.
+    pub no_fence: watch::Receiver<Option<String>>,
+}
+
+impl Agent {
+    /// `orders` leads to the worker's main loop.
+    pub fn new(config: Arc<AgentConfig>, seen: Seen, orders: mpsc::Sender<Order>) -> Self {
+        Self { config, seen, orders, first_seen: Mutex::default() }
+    }
+
+    fn member(&self) -> Result<Arc<Member>, AdminError> {
+        self.seen.stage.borrow().member()
+    }
+
+    /// Only directors may change the cluster, so that a compromised real server cannot.
+    fn director(&self) -> Result<Arc<Member>, AdminError> {
+        let member = self.member()?;
+        security::must_be_director(&member.state(), &self.config.node)?;
+        Ok(member)
+    }
+
+    async fn order<T>(&self, make: impl FnOnce(oneshot::Sender<Result<T, AdminError>>) -> Order) -> Result<T, AdminError> {
+        let (reply, answer) = oneshot::channel();
+        let gone = || AdminError::Internal("the agent is stopping".to_owned());
+        self.orders.send(make(reply)).await.map_err(|_| gone())?;
+        answer.await.map_err(|_| gone())?
+    }
+}
+
+fn apply_outcome(committed: Committed) -> ApplyOutcome {
+    ApplyOutcome { revision: committed.revision, changed: committed.changed }
+}
+
+#[async_trait]
+impl RulesAdmin for Agent {
+    async fn status(&self, service: Option<ServiceName>) -> Status {
+        let mut status = match self.member() {
+            // With 250,000 servers this takes long enough to stall other tasks.
+            Ok(member) => match spawn_blocking(move || member.status(service.as_ref())).await {
+                Ok(status) => status,
+                Err(panicked) => Status::without_member(self.config.node.clone(), &AdminError::Internal(panicked.to_string())),
+            },
+            Err(why) => Status::without_member(self.config.node.clone(), &why),
+        };
+        let (guard, program) = (self.seen.guard_version.clone(), build_info::version().to_owned());
+        let old_guard = (guard != program).then_some(LocalProblem::OldGuard { guard, program });
+        for problem in old_guard.into_iter().chain(self.seen.withdrawn.borrow().then_some(LocalProblem::Withdrawn)) {
+            let mut first_seen = self.first_seen.lock().unwrap_or_else(PoisonError::into_inner);
+            status.add(&problem, *first_seen.entry(problem.code()).or_insert_with(|| unix_ms(BootClock.unix_now())));
+        }
+        status.guard_version = Some(self.seen.guard_version.clone());
+        status.no_fence.clone_from(&self.seen.no_fence.borrow());
+        status
+    }
+
+    async fn notes(&self) -> Vec<String> {
+        self.member().map_or_else(|_| Vec::new(), |member| member.notes())
+    }
+
+    async fn rules(&self) -> Result<(u64, Shared<RuleSet>), AdminError> {
+        let state = self.member()?.state();
+        Ok((state.revision, state.rules.clone()))
+    }
+
+    async fn overrides(&self) -> Vec<String> {
+        self.member().map_or_else(|_| Vec::new(), |member| status::maintenance::overrides(&member.state()))
+    }
+
+    async fn override_notes(&self, rules: &RuleSet) -> Vec<String> {
+        let unix_s = BootClock.unix_now().as_secs();
+        self.member().map_or_else(|_| Vec::new(), |member| status::maintenance::override_notes(&member.state(), rules, unix_s))
+    }
+
+    async fn warnings(&self, rules: &RuleSet) -> Result<Vec<Warning>, AdminError> {
+        let member = self.member()?;
+        let (state, view) = (member.state(), member.view());
+        if state.level < Level::MAX {
+            // Makes `plan` reject whatever `apply` would reject.
+            codec::write_at(rules, state.level, &mut std::io::sink()).map_err(|error| refused(error.into()))?;
+        }
+        let mut found = warnings(rules, &state, &view);
+        let answering = answering(&self.config.node, rules, &state, &view, &found).await;
+        found.extend(answering);
+        Ok(found)
+    }
+
+    async fn apply(&self, rules: RuleSet, base: Option<u64>) -> Result<ApplyOutcome, AdminError> {
+        let member = self.director()?;
+        let state = member.state();
+        if base.is_none_or(|base| base == state.revision) {
+            // Propose only the difference, since every node receives and processes the entry.
+            let edit = RulesEdit::between(&state.rules, &rules);
+            let change = Command::Edit { base_revision: state.revision, edit };
+            match member.raft().propose_and_see(change, CHANGE_DEADLINE).await {
+                // The configuration changed meanwhile. Without a base revision, overwrite it.
+                Err(ProposeError::Refused(CommandRefusal::Stale { .. })) if base.is_none() => {}
+                made => return made.map(apply_outcome).map_err(refused),
+            }
+        }
+        member.change(Command::Apply { base_revision: base, rules: rules.into() }).await.map(apply_outcome)
+    }
+}
+
+#[async_trait]
+impl ServersAdmin for Agent {
+    async fn maintain(&self, request: MaintenanceRequest) -> Result<MaintenanceAnswer, AdminError> {
+        maintenance::change(&*self.director()?, request).await
+    }
+
+    async fn maintained(&self) -> Result<MaintenanceList, AdminError> {
+        maintenance::list(&*self.member()?).await
+    }
+}
+
+#[async_trait]
+impl VipsAdmin for Agent {
+    async fn switch_over(&self, request: SwitchoverRequest) -> Result<SwitchoverAnswer, AdminError> {
+        switchover_task::switch_over(&*self.director()?, request).await
+    }
+
+    /// As with `leave`, any member may request this for itself.
+    async fn maintain_node(&self, request: NodeMaintenanceRequest) -> Result<NodeMaintenanceAnswer, AdminError> {
+        let me = &self.config.node;
+        let is_own = request.node.as_ref().is_none_or(|node| node == me);
+        let member = if is_own { self.member()? } else { self.director()? };
+        node_maintenance_task::change(&member, me, request).await
+    }
+
+    async fn next_holder(&self, group: VipName) -> Result<Option<NextHolder>, AdminError> {
+        Ok(switchover_task::next_holder(&*self.member()?, &group).await)
+    }
+}
+
+#[async_trait]
+impl MembersAdmin for Agent {
+    async fn init(&self, level: Level) -> Result<InitAnswer, AdminError> {
+        self.order(|reply| Order::Init(level, reply)).await
+    }
+
+    async fn join(&self, seeds: Vec<SocketAddr>, token: Option<Zeroizing<String>>) -> Result<JoinAnswer, AdminError> {
+        let token = token.map(|text| text.parse::<JoinToken>()).transpose();
+        let token = token.map_err(|error| AdminError::Invalid(error.to_string()))?;
+        self.order(|reply| Order::Join { seeds, token, reply }).await
+    }
+
+    async fn leave(&self, how: LeaveRequest) -> Result<(), AdminError> {
+        self.member()?;
+        self.order(|reply| Order::Leave { how, reply }).await
+    }
+
+    async fn withdraw(&self) -> Result<WithdrawAnswer, AdminError> {
+        self.order(|reply| Order::Withdraw { reply }).await
+    }
+
+    async fn restart_worker(&self) -> Result<(), AdminError> {
+        self.order(Order::RestartWorker).await
+    }
+
+    async fn remove_node(&self, name: NodeName) -> Result<(), AdminError> {
+        security::remove_node(&*self.director()?, &self.config.node, name).await
+    }
+
+    async fn allow_node(&self, name: NodeName) -> Result<(), AdminError> {
+        let allowed = Command::Security(SecurityChange::NodeAllowed(name.clone()));
+        self.director()?.change(allowed).await?;
+        tracing::info!(node = %name, "administrator allowed a removed node to rejoin");
+        Ok(())
+    }
+
+    async fn set_roles(&self, name: NodeName, roles: Roles) -> Result<(), AdminError> {
+        security::set_roles(&*self.director()?, name, roles).await
+    }
+}
+
+#[async_trait]
+impl LifecycleAdmin for Agent {
+    fn level(&self) -> Option<Level> {
+        self.member().ok().map(|member| member.state().level)
+    }
+
+    async fn upgrade_status(&self) -> Result<UpgradeStatus, AdminError> {
+        let member = self.member()?;
+        Ok(status::upgrade::status(&member.state(), &member.view()))
+    }
+
+    async fn finish_upgrade(&self) -> Result<FinishAnswer, AdminError> {
+        let (member, status) = (self.director()?, self.upgrade_status().await?);
+        let (level, changed) = (status.max_level, status.level < status.max_level);
+        let blockers: Vec<&str> = status.blockers().collect();
+        if !blockers.is_empty() {
+            return Err(AdminError::Refused(format!("cannot finish the upgrade yet: {}", blockers.join("; "))));
+        }
+        if changed {
+            member.change(Command::RaiseLevel(level)).await?;
+            tracing::info!(%level, "administrator finished the upgrade");
+        }
+        Ok(FinishAnswer { level, changed })
+    }
+
+    async fn backup(&self) -> Result<BackupAnswer, AdminError> {
+        let member = self.member()?;
+        if !member.state().is_director(&self.config.node) {
+            return Err(AdminError::Refused("only directors have the cluster's keys: run this on a director".to_owned()));
+        }
+        recovery_task::backup(member.raft(), &self.config).await
+    }
+
+    async fn recover(&self, backup: Option<Backup>) -> Result<RecoverAnswer, AdminError> {
+        self.order(|reply| Order::Recover(backup.map(Box::new), reply)).await
+    }
+}
+
+#[async_trait]
+impl MachinesAdmin for Agent {
+    async fn verify(&self, node: Option<NodeName>) -> Result<Verification, AdminError> {
+        verify_task::verify(self.member()?, &self.config.node, node).await
+    }
+
+    async fn ipvs(&self, node: Option<NodeName>) -> Result<Vec<NodeTable>, AdminError> {
+        let answers = self.member()?.ask_machines(node, Question::Ipvs).await?;
+        let tables = answers.into_iter().map(|(node, answer)| match answer.and_then(Answer::ipvs) {
+            Ok(table) => NodeTable { node, table, error: None },
+            Err(error) => NodeTable { node, table: None, error: Some(error) },
+        });
+        Ok(tables.collect())
+    }
+
+    async fn ipvs_state(&self, node: Option<NodeName>, wanted: WantedConnections) -> Result<Vec<NodeIpvs>, AdminError> {
+        let answers = self.member()?.ask_machines(node, Question::IpvsState(wanted)).await?;
+        let states = answers.into_iter().map(|(node, answer)| match answer.and_then(Answer::ipvs_state) {
+            Ok(state) => NodeIpvs { node, state, error: None },
+            Err(error) => NodeIpvs { node, state: IpvsState::default(), error: Some(error) },
+        });
+        Ok(states.collect())
+    }
+
+    /// Any member may request this for itself.
+    async fn zero_counters(&self, request: ZeroRequest) -> Result<Vec<NodeZeroed>, AdminError> {
+        let is_own = request.node.as_ref() == Some(&self.config.node);
+        let member = if is_own { self.member()? } else { self.director()? };
+        let zeroed = member.zero_counters(request.node, &ZeroCounters(request.service)).await?;
+        Ok(zeroed.into_iter().map(|(node, done)| NodeZeroed { node, error: done.err() }).collect())
+    }
+
+    async fn events(&self, since_unix_ms: u64) -> Result<EventHistory, AdminError> {
+        Ok(self.member()?.events(since_unix_ms).await)
+    }
+}
+
+#[async_trait]
+impl SecurityAdmin for Agent {
+    async fn make_token(&self, request: TokenRequest) -> Result<TokenMade, AdminError> {
+        security::make_token(&*self.director()?, &self.config.node, request).await
+    }
+
+    async fn tokens(&self) -> Result<Vec<TokenStatus>, AdminError> {
+        Ok(security::tokens(&self.member()?.state()))
+    }
+
+    async fn revoke_token(&self, id: TokenId) -> Result<(), AdminError> {
+        security::revoke_token(&*self.director()?, id).await
+    }
+
+    async fn rotate_keys(&self) -> Result<(), AdminError> {
+        security::rotate_keys(&*self.director()?).await
+    }
+
+    async fn rotate_authority(&self) -> Result<(), AdminError> {
+        security::rotate_authority(&*self.director()?, &self.config).await
+    }
+
+    async fn make_identity(&self, request: IdentityRequest) -> Result<IdentityMade, AdminError> {
+        security::make_identity(&*self.director()?, &self.config, request).await
+    }
+
+    async fn identities(&self) -> Result<Vec<IdentityStatus>, AdminError> {
+        Ok(security::identities(&self.member()?.state()))
+    }
+
+    async fn revoke_identity(&self, name: IdentityName) -> Result<(), AdminError> {
+        security::revoke_identity(&*self.director()?, name).await
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,91 @@
+//! Records the events that this node observes.
+
+use lvs_events::EventLog;
+use super::observer::Observer;
+use lvs_base::clock::{BootClock, Clock, unix_ms};
+use lvs_cluster::{gossip::ClusterView, raft::RaftView};
+use lvs_vip::guard::protocol::AddressDrift;
+use lvs_model::{Event, NodeId, NodeName, Ownership, state::ClusterState};
+use lvs_dataplane::reconcile::ReconcileReport;
+use std::sync::Arc;
+use tokio::{
+    sync::{
+        broadcast::{self, error::RecvError},
+        watch,
+    },
+    time::sleep,
+};
+use tokio_util::sync::CancellationToken;
+
+/// The inputs of the task.
+pub struct EventSources {
+    pub me: NodeName,
+    pub id: NodeId,
+    /// Events from applied Raft log entries.
+    pub log: broadcast::Receiver<Arc<Vec<Event>>>,
+    pub state: watch::Receiver<Arc<ClusterState>>,
+    pub raft: watch::Receiver<RaftView>,
+    /// The gossip view.
+    pub view: watch::Receiver<Arc<ClusterView>>,
+    /// The groups that this node's guard holds.
+    pub ownership: watch::Receiver<Ownership>,
+    /// Outside changes to VIP addresses that the guard reverted.
+    pub drifts: broadcast::Receiver<AddressDrift>,
+    /// The reconciler's latest report.
+    pub report: watch::Receiver<ReconcileReport>,
+}
+
+/// Records events until `shutdown`.
+pub async fn run(sources: EventSources, record: EventLog, shutdown: CancellationToken) {
+    let EventSources { me, id, mut log, state, mut raft, mut view, mut ownership, mut drifts, mut report } = sources;
+    let (mut observer, mut put_back) = (Observer::new(me), None::<AddressDrift>);
+    loop {
+        let (now, unix_ms) = (BootClock.now(), unix_ms(BootClock.unix_now()));
+        // Gossip first, so that a takeover can name the previous director.
+        let heard = view.borrow_and_update().clone();
+        let mut events = observer.hears(&heard, &state.borrow(), unix_ms);
+        events.extend(observer.holds(&ownership.borrow_and_update(), &heard, unix_ms));
+        {
+            let report = report.borrow_and_update();
+            events.extend(observer.drifts(&report.drifted, now, unix_ms));
+            events.extend(observer.decides(&report, now, unix_ms));
+        }
+        events.extend(put_back.take().and_then(|drift| observer.put_back(&drift.step, &drift.found, now, unix_ms)));
+        let leads = Some(raft.borrow_and_update()).filter(|raft| raft.quorum && raft.leader == Some(id)).map(|raft| raft.term);
+        events.extend(observer.leads(leads, unix_ms));
+        events.into_iter().for_each(|event| record.add(event));
+        let due = observer.decides_in(now);
+        // Watches and channels keep unseen values, so all arms are cancel-safe.
+        let goes_on = tokio::select! {
+            () = shutdown.cancelled() => return,
+            events = log.recv() => match events {
+                Ok(events) => {
+                    Arc::unwrap_or_clone(events).into_iter().for_each(|event| record.add(event));
+                    true
+                }
+                Err(RecvError::Lagged(missed)) => {
+                    tracing::warn!(missed, "dropped events: the Raft log is changing too fast");
+                    true
+                }
+                Err(RecvError::Closed) => false,
+            },
+            drift = drifts.recv() => match drift {
+                Ok(drift) => {
+                    put_back = Some(drift);
+                    true
+                }
+                Err(RecvError::Lagged(_)) => true,
+                Err(RecvError::Closed) => false,
+            },
+            changed = raft.changed() => changed.is_ok(),
+            changed = view.changed() => changed.is_ok(),
+            changed = ownership.changed() => changed.is_ok(),
+            changed = report.changed() => changed.is_ok(),
+            () = sleep(due.unwrap_or_default()), if due.is_some() => true,
+        };
+        if !goes_on {
+            // A sender is gone: either shutdown has begun, or that task reports its own failure.
+            return shutdown.cancelled().await;
+        }
+    }
+}

@@ -1,0 +1,24 @@
+//! Derives the directors' links from the gossip view, for the NAT return path.
+
+use lvs_cluster::gossip::ClusterView;
+use lvs_model::{NodeName, Role, Roles, state::ClusterState};
+use lvs_dataplane::reconcile::DirectorLink;
+use std::collections::BTreeMap;
+
+/// The directors whose interfaces are known from gossip. Only real servers need them.
+pub(super) fn director_links(roles: &Roles, state: &ClusterState, view: &ClusterView) -> BTreeMap<NodeName, DirectorLink> {
+    if !roles.has(Role::RealServer) {
+        return BTreeMap::new();
+    }
+    let link = |name: &NodeName| {
+        let heard = view.nodes.get(name).filter(|heard| !heard.neighbours.lans.is_empty())?;
+        let link = DirectorLink {
+            lans: heard.neighbours.lans.values().cloned().collect(),
+            addresses: heard.network.as_ref()?.addresses.clone(),
+            holds: heard.holding.iter().filter(|(_, holding)| holding.is_held()).map(|(group, _)| group.clone()).collect(),
+            is_in_service: heard.live && !heard.facts.as_ref().is_some_and(|facts| facts.withdrawn),
+        };
+        Some((name.clone(), link))
+    };
+    state.directors().filter_map(|node| link(&node.name)).collect()
+}

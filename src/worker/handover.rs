@@ -1,0 +1,20 @@
+//! Preserves open connections when a VIP group moves from a director that is still running.
+//!
+//! 1. A standby director never resets connections to other directors' VIPs.
+//! 2. Before a planned move, the successor copies the holder's connections over TLS.
+//! 3. After any move, the new holder copies what it lacks from the former one, and only then resets
+//!    unknown connections again. A client whose entry came late retransmits once.
+//!
+//! `Transits` tracks the moving groups, `Forwarded` derives the nftables rules, and `Handovers`
+//! exchanges the tables.
+
+mod copy_task;
+mod filter_task;
+mod groups;
+pub mod message;
+mod task;
+mod transits;
+
+pub use copy_task::Handovers;
+pub use groups::table_addresses;
+pub use task::{after_stop, before_stop, run};

@@ -1,0 +1,142 @@
+//! Derives the nftables rules that protect the connections of VIP groups during a move.
+
+use super::transits::Groups;
+use lvs_dataplane::kernel::{Family, SyncedConnection, io::HandoverRules, sync_message::mark_address};
+use lvs_model::{ForwardMethod, Listener, NodeName, RealServer, Role, Service, VipName, state::ClusterState};
+use std::{
+    collections::BTreeSet,
+    net::{IpAddr, SocketAddr},
+};
+
+/// The groups that matter to one director.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Forwarded {
+    /// Groups with services.
+    pub all: Groups,
+    /// Those whose VIPs it also has on `lo`, as one of their real servers.
+    pub served: Groups,
+}
+
+impl Forwarded {
+    pub fn of(state: &ClusterState, me: &NodeName) -> Self {
+        let Some(node) = state.nodes.get(me).filter(|node| node.roles.has(Role::Director)) else { return Self::default() };
+        let services = || state.rules.services.values();
+        let is_here = |server: &RealServer| server.forward.needs_vip() && state.is_at(server, node.addr.ip());
+        let served = services().filter(|service| node.roles.has(Role::RealServer) && servers(service).any(is_here));
+        Self {
+            all: services().map(|service| service.vip.clone()).collect(),
+            served: served.map(|service| service.vip.clone()).collect(),
+        }
+    }
+
+    /// A standby that is a real server must reset connections as any server does, so it is quiet
+    /// only while a group arrives.
+    pub fn rules(&self, state: &ClusterState, standby: &Groups, arriving: &Groups) -> HandoverRules {
+        let quiet = standby.difference(&self.served).chain(arriving).filter(|group| self.all.contains(*group));
+        let nat_servers = of_groups(state, arriving).flat_map(|service| reached_by(service, ForwardMethod::Nat));
+        HandoverRules {
+            quiet: vips(state, quiet),
+            nat_servers: nat_servers.collect(),
+            local: vips(state, standby.intersection(&self.served)),
+        }
+    }
+}
+
+/// The virtual addresses under which IPVS lists the entries of these groups.
+pub fn table_addresses(state: &ClusterState, groups: &Groups) -> BTreeSet<IpAddr> {
+    let marks = of_groups(state, groups).filter_map(|service| match service.listener {
+        Listener::Mark(mark) => Some([Family::V4, Family::V6].map(|family| mark_address(mark, family))),
+        Listener::Ports(..) => None,
+    });
+    vips(state, groups.iter()).into_iter().chain(marks.flatten()).collect()
+}
+
+/// Removes connections through `source_nat`. Their server knows the former director as its peer,
+/// so they cannot survive, and a prompt reset serves the client best. Templates stay.
+pub fn retain_movable(state: &ClusterState, groups: &Groups, connections: &mut Vec<SyncedConnection>) {
+    let mut bound = BTreeSet::new();
+    for service in of_groups(state, groups) {
+        let Listener::Ports(protocol, ports) = &service.listener else { continue };
+        for server in servers(service).filter(|server| server.forward == ForwardMethod::SourceNat) {
+            for vip in state.rules.addresses_of(service) {
+                bound.extend(ports.iter().map(|port| (*protocol, SocketAddr::new(vip, port), server.address)));
+            }
+        }
+    }
+    connections.retain(|connection| {
+        connection.is_template() || !bound.contains(&(connection.protocol, connection.ends[1], connection.ends[2].ip()))
+    });
+}
+
+fn vips<'a>(state: &ClusterState, groups: impl Iterator<Item = &'a VipName>) -> BTreeSet<IpAddr> {
+    groups.filter_map(|group| state.rules.vips.get(group)).flat_map(|group| &group.addresses).copied().collect()
+}
+
+pub fn of_groups<'a>(state: &'a ClusterState, groups: &'a Groups) -> impl Iterator<Item = &'a Service> {
+    state.rules.services.values().map(|service| -> &Service { service }).filter(|service| groups.contains(&service.vip))
+}
+
+fn servers(service: &Service) -> impl Iterator<Item = &RealServer> {
+    service.servers.values().chain(&service.when_down.sorry_server)
+}
+
+fn reached_by(service: &Service, method: ForwardMethod) -> impl Iterator<Item = SocketAddr> {
+    servers(service).filter(move |server| server.forward == method).flat_map(|server| {
+        let ports: Vec<u16> = match (server.port, &service.listener) {
+            (Some(port), _) => vec![port],
+            (None, Listener::Ports(_, ports)) => ports.iter().collect(),
+            (None, Listener::Mark(_)) => Vec::new(),
+        };
+        ports.into_iter().map(|port| SocketAddr::new(server.address, port))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use lvs_model::{Protocol, Roles, state::fixture::{cluster, name, server_of}};
+
+    fn web() -> Groups {
+        [name("front")].into()
+    }
+
+    /// The sizes of the sets on d1: quiet VIPs, NAT servers, local VIPs.
+    fn sizes(state: &ClusterState, standby: &Groups, arriving: &Groups) -> [usize; 3] {
+        let rules = Forwarded::of(state, &name("d1")).rules(state, standby, arriving);
+        [rules.quiet.len(), rules.nat_servers.len(), rules.local.len()]
+    }
+
+    #[test]
+    fn standby_is_quiet_and_holder_has_no_rules() {
+        let (mut state, none) = (cluster(), Groups::new());
+        server_of(&mut state.rules, "r2").forward = ForwardMethod::Nat;
+        assert_eq!(sizes(&state, &web(), &none), [1, 0, 0]);
+        assert_eq!(sizes(&state, &none, &web()), [1, 1, 0]);
+        assert_eq!(sizes(&state, &none, &none), [0, 0, 0]);
+        assert_eq!(Forwarded::of(&state, &name("r1")), Forwarded::default());
+    }
+
+    #[test]
+    fn serving_standby_bypasses_ipvs() {
+        let (mut state, none) = (cluster(), Groups::new());
+        server_of(&mut state.rules, "r2").address = state.nodes[&name("d1")].addr.ip();
+        state.nodes.get_mut(&name("d1")).unwrap().roles = Roles::new([Role::Director, Role::RealServer]).unwrap();
+        assert_eq!(sizes(&state, &web(), &none), [0, 0, 1]);
+        assert_eq!(sizes(&state, &web(), &web()), [1, 0, 1]);
+        assert_eq!(sizes(&state, &none, &web()), [1, 0, 0]);
+    }
+
+    #[test]
+    fn source_nat_keeps_only_templates() {
+        let mut state = cluster();
+        server_of(&mut state.rules, "r2").forward = ForwardMethod::SourceNat;
+        let vip = table_addresses(&state, &web()).pop_first().unwrap();
+        let [plain, bound, template] = [("r1", 4000), ("r2", 4001), ("r2", 0)].map(|(server, port)| {
+            let ends = [([10, 9, 9, 9], port).into(), (vip, 80).into(), (server_of(&mut state.rules, server).address, 80).into()];
+            SyncedConnection { protocol: Protocol::Tcp, ends, state: 1, is_active: true, expires_s: 900 }
+        });
+        let mut connections = vec![plain.clone(), bound, template.clone()];
+        retain_movable(&state, &web(), &mut connections);
+        assert_eq!(connections, [plain, template]);
+    }
+}

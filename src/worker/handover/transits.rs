@@ -1,0 +1,151 @@
+//! Tracks the VIP groups that are moving to or from this director.
+
+use lvs_base::clock::BootInstant;
+use lvs_model::{NodeName, VipName};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+/// An announced move happens within this time or not at all.
+const EXPECTED_FOR: Duration = Duration::from_secs(6);
+/// After a takeover, unknown connections stall for at most this long before they are reset.
+const ARRIVING_FOR: Duration = Duration::from_secs(10);
+/// A former holder keeps its entries for its successor for at most this long.
+const LEAVING_FOR: Duration = Duration::from_secs(3);
+
+pub type Groups = BTreeSet<VipName>;
+
+/// Each transit ends at its deadline at the latest.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Transits {
+    held: Groups,
+    /// The last known holder of each group that is not held here.
+    holders: BTreeMap<VipName, NodeName>,
+    arriving: BTreeMap<VipName, BootInstant>,
+    leaving: BTreeMap<VipName, BootInstant>,
+}
+
+impl Transits {
+    /// `from` has announced a move of these groups to this director.
+    pub fn expect(&mut self, from: &NodeName, groups: &Groups, now: BootInstant) {
+        for group in groups.difference(&self.held) {
+            self.holders.insert(group.clone(), from.clone());
+            self.arriving.insert(group.clone(), now + EXPECTED_FOR);
+        }
+    }
+
+    /// Takes the groups held here and elsewhere. Returns those just taken over, by former holder.
+    pub fn step<'a>(
+        &mut self,
+        held: Groups,
+        elsewhere: impl Iterator<Item = (&'a VipName, &'a NodeName)>,
+        now: BootInstant,
+    ) -> BTreeMap<NodeName, Groups> {
+        let mut taken = BTreeMap::<NodeName, Groups>::new();
+        for group in held.difference(&self.held) {
+            self.leaving.remove(group);
+            if let Some(former) = self.holders.remove(group) {
+                self.arriving.insert(group.clone(), now + ARRIVING_FOR);
+                taken.entry(former).or_default().insert(group.clone());
+            }
+        }
+        for group in self.held.difference(&held) {
+            self.arriving.remove(group);
+            self.leaving.insert(group.clone(), now + LEAVING_FOR);
+        }
+        self.holders.extend(elsewhere.filter(|(group, _)| !held.contains(*group)).map(|(at, node)| (at.clone(), node.clone())));
+        self.held = held;
+        self.arriving.retain(|_, until| now < *until);
+        self.leaving.retain(|_, until| now < *until);
+        taken
+    }
+
+    /// The copy after a takeover has ended. A group that is expected anew by now stays in transit.
+    pub fn arrived(&mut self, groups: &Groups) {
+        self.arriving.retain(|group, _| !(groups.contains(group) && self.held.contains(group)));
+    }
+
+    /// The successor has the final table of these groups.
+    pub fn collected(&mut self, groups: &Groups) {
+        self.leaving.retain(|group, _| !groups.contains(group));
+    }
+
+    pub fn arriving(&self) -> Groups {
+        self.arriving.keys().cloned().collect()
+    }
+
+    /// The groups for which this director's table matters: held, arriving or leaving.
+    pub fn active(&self) -> Groups {
+        self.held.iter().chain(self.arriving.keys()).chain(self.leaving.keys()).cloned().collect()
+    }
+
+    /// Whether no successor needs this director's table any more.
+    pub fn is_relieved(&self) -> bool {
+        self.held.is_empty() && self.leaving.is_empty()
+    }
+
+    pub fn deadline(&self) -> Option<BootInstant> {
+        self.arriving.values().chain(self.leaving.values()).min().copied()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use lvs_model::state::fixture::name;
+
+    fn at(seconds: u64) -> BootInstant {
+        BootInstant::from_boot(Duration::from_secs(seconds))
+    }
+
+    fn web() -> Groups {
+        [name("web")].into()
+    }
+
+    fn step(transits: &mut Transits, holder: Option<&str>, seconds: u64) -> BTreeMap<NodeName, Groups> {
+        let (group, other) = (name("web"), holder.filter(|holder| *holder != "me").map(name));
+        let held = if holder == Some("me") { web() } else { Groups::new() };
+        transits.step(held, other.iter().map(|node| (&group, node)), at(seconds))
+    }
+
+    #[test]
+    fn takeover_copies_from_the_last_holder_once() {
+        let mut transits = Transits::default();
+        for holder in [Some("d1"), Some("d3"), None] {
+            assert_eq!(step(&mut transits, holder, 1), [].into());
+        }
+        assert_eq!(step(&mut transits, Some("me"), 2), [(name("d3"), web())].into());
+        assert_eq!((step(&mut transits, Some("me"), 3), transits.arriving()), ([].into(), web()));
+        transits.arrived(&web());
+        assert_eq!((transits.arriving(), transits.deadline()), (Groups::new(), None));
+    }
+
+    #[test]
+    fn first_holder_copies_nothing() {
+        let mut transits = Transits::default();
+        assert_eq!((step(&mut transits, Some("me"), 1), transits.arriving()), ([].into(), Groups::new()));
+    }
+
+    #[test]
+    fn move_that_never_happens_expires() {
+        let mut transits = Transits::default();
+        transits.expect(&name("d1"), &web(), at(1));
+        transits.arrived(&web());
+        assert_eq!((transits.active(), transits.deadline()), (web(), Some(at(7))));
+        step(&mut transits, Some("d1"), 7);
+        assert_eq!(transits.active(), Groups::new());
+    }
+
+    #[test]
+    fn former_holder_waits_for_collection_or_deadline() {
+        let mut transits = Transits::default();
+        step(&mut transits, Some("me"), 1);
+        step(&mut transits, Some("d2"), 2);
+        assert_eq!((transits.is_relieved(), transits.active()), (false, web()));
+        let mut uncollected = transits.clone();
+        transits.collected(&web());
+        step(&mut uncollected, Some("d2"), 5);
+        assert!(transits.is_relieved() && uncollected.is_relieved());
+    }
+}

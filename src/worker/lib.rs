@@ -1,0 +1,267 @@
+//! Runs the worker process: signals, the admin API, and cluster membership.
+//!
+//! The worker serves the admin API for its whole lifetime. While the node belongs to a cluster, it
+//! also runs one `Member`.
+
+mod condition_board;
+mod event_log;
+pub mod neighbours;
+pub mod status;
+pub mod verify;
+pub mod vip_probe;
+mod admin;
+mod answering;
+mod assigned;
+mod authorisation;
+mod event_task;
+mod fan_out_task;
+mod fitness;
+pub mod handover;
+mod hearings;
+mod machine_task;
+mod maintenance;
+mod mark_task;
+mod member;
+mod member_error;
+mod memory_task;
+mod network_task;
+mod node_maintenance_task;
+mod notify_task;
+mod observers_task;
+mod orders;
+pub mod own_counters_task;
+pub mod own_vips_task;
+mod parcel_task;
+mod path_grace;
+mod projections;
+mod recovery_task;
+mod refill_task;
+mod refusals;
+mod relocation_task;
+mod remote_task;
+mod replica_task;
+mod running;
+mod security;
+mod stall_task;
+mod standing;
+mod start;
+mod switchover_task;
+mod sync_flow;
+mod sync_flow_task;
+mod table_load_task;
+mod verdict_task;
+mod verify_task;
+mod waiting;
+mod wires;
+mod withdraw_task;
+
+use lvs_base::{build_info, errors::with_sources, tasks::{TaskFault, Tasks}};
+use lvs_model::{config::AgentConfig, Level};
+use lvs_cluster::{gossip::BuildFacts, members::NodeIdentity};
+use lvs_vip::guard::{ChannelError, GuardChannel, OtherBuild, guard_version, is_withdrawn};
+use lvs_health::io::script::{RunnerChannelError, ScriptRunner};
+use lvs_dataplane::kernel::io::address::is_here;
+use admin::{Agent, Seen};
+use member::{Member, Stage};
+use member_error::MemberError;
+use orders::{Entered, Order};
+use remote_task::Remote;
+use running::{Ended, Running};
+use std::sync::Arc;
+use tokio::{
+    signal::unix::{SignalKind, signal},
+    sync::{Notify, mpsc, watch},
+};
+use tokio_util::sync::CancellationToken;
+pub use waiting::Reread;
+use waiting::{Next, NotStarted, Waiting};
+
+/// Capacity of the API request queue. The API runs one change at a time, so at most one waits.
+const ORDERS: usize = 1;
+
+/// A fatal worker error. The guard restarts the worker.
+#[derive(Debug, thiserror::Error)]
+pub enum AgentError {
+    /// The guard's protocol version is incompatible.
+    #[error(transparent)]
+    OtherBuild(#[from] OtherBuild),
+    /// The channel to the guard is unavailable.
+    #[error(transparent)]
+    Channel(#[from] ChannelError),
+    /// Scripts are configured, but the channel to the script runner is unavailable.
+    #[error(transparent)]
+    Runner(#[from] RunnerChannelError),
+    /// The API socket cannot be bound.
+    #[error(transparent)]
+    Api(#[from] lvs_api::BindError),
+    #[error("cannot install signal handlers")]
+    Signals(#[source] std::io::Error),
+    /// A process-wide task ended.
+    #[error(transparent)]
+    Task(#[from] TaskFault),
+    /// The member cannot start, and retrying in this process would not help.
+    #[error(transparent)]
+    NotStarted(#[from] NotStarted),
+    /// The running member failed.
+    #[error(transparent)]
+    Member(#[from] MemberError),
+}
+
+/// Runs the worker until the guard or a signal stops it. `reread` reloads agent.toml.
+///
+/// All tasks share one thread: with two, the threads woke each other for every datagram.
+pub async fn run(config: AgentConfig, reread: Reread) -> Result<(), AgentError> {
+    let guard_version = guard_version()?;
+    // Bind first: once the guard receives a message from this worker, it reports the node as ready.
+    let listener = lvs_api::AdminListener::bind(&config.socket)?;
+    let tasks = Tasks::default();
+    let guard = GuardChannel::from_inherited(&tasks)?;
+    let stop = guard.stop.clone();
+    let scripts = ScriptRunner::from_inherited(&tasks, &stop)?;
+    stop_on_signals(&tasks, stop.clone())?;
+    reload_on_signals(&tasks, guard.reload.clone(), stop.clone())?;
+    tasks.spawn("memory", &stop, memory_task::run(stop.clone()));
+    let config = Arc::new(config);
+    let (stage, stage_seen) = watch::channel(Stage::Outside);
+    let (withdrawn, withdrawn_seen) = watch::channel(is_withdrawn());
+    let (orders_out, orders_in) = mpsc::channel(ORDERS);
+    let no_fence = guard.no_fence.clone();
+    let build = build_facts(&guard_version);
+    let seen = Seen { guard_version, stage: stage_seen.clone(), withdrawn: withdrawn_seen, no_fence };
+    let agent = Arc::new(Agent::new(config.clone(), seen, orders_out));
+    let serving = tasks.spawn("admin api", &stop, lvs_api::serve(listener, agent.clone(), stop.clone()));
+    let remote = Remote { admin: agent, gate: Arc::new(authorisation::Membership::new(stage_seen)) };
+    tracing::info!(node = %config.node, roles = %config.roles, version = build_info::version(), "worker started");
+    let life = Life { config, build, guard, scripts, remote, withdrawn, orders: orders_in, stop: stop.clone() };
+    let living = life.live(stage, reread);
+    tokio::pin!(living);
+    // Cancel-safe: the lifecycle future is awaited again below, and a fault is not consumed.
+    let ended = tokio::select! {
+        ended = &mut living => ended,
+        fault = tasks.failed() => {
+            stop.cancel();
+            living.await.and(Err(fault.into()))
+        }
+    };
+    stop.cancel();
+    // The server enforces its own deadlines on requests in flight.
+    let _ = serving.await;
+    ended
+}
+
+/// The resources of one worker process.
+struct Life {
+    config: Arc<AgentConfig>,
+    build: BuildFacts,
+    guard: GuardChannel,
+    scripts: ScriptRunner,
+    remote: Remote,
+    /// True while an administrator has withdrawn this node. Reset by a guard restart or by `leave`.
+    withdrawn: watch::Sender<bool>,
+    orders: mpsc::Receiver<Order>,
+    stop: CancellationToken,
+}
+
+impl Life {
+    /// Alternates between being outside a cluster and being a member. If the member cannot start,
+    /// retries while the API reports the reason.
+    async fn live(mut self, stage: watch::Sender<Stage>, reread: Reread) -> Result<(), AgentError> {
+        let (config, stop) = (self.config.clone(), self.stop.clone());
+        let mut waiting = Waiting::new(&config, &reread, &stage, &stop);
+        loop {
+            let mut entered = None;
+            let (member, running) = match self.start(&stage, &mut entered).await {
+                Ok(Some(started)) => started,
+                Ok(None) => return Ok(()),
+                Err(why) => {
+                    if let Some(entered) = entered {
+                        entered.cannot_start(&with_sources(&why));
+                    }
+                    match waiting.wait(why, &self.guard, &mut self.orders, &self.withdrawn).await? {
+                        Next::Again => continue,
+                        Next::End => return Ok(()),
+                    }
+                }
+            };
+            let raft = member.raft().clone();
+            waiting.started(member, &self.guard).map_err(MemberError::from)?;
+            if let Some(entered) = entered {
+                entered.say_when_seen(raft);
+            }
+            let ended = running.until_ended(&mut self.orders, &self.stop).await;
+            stage.send_replace(Stage::Outside);
+            match ended? {
+                Ended::Stopped => return Ok(()),
+                Ended::Left { reply, answer } => {
+                    tracing::info!(node = %self.config.node, "left the cluster");
+                    self.withdrawn.send_replace(false);
+                    // The API caller may have timed out; the node has left regardless.
+                    let _ = reply.send(answer);
+                }
+            }
+        }
+    }
+
+    /// Tries once to start the member. Returns `None` if stopped while outside a cluster. A pending
+    /// `init` or `join` reply is left in `entered`.
+    async fn start(
+        &mut self,
+        stage: &watch::Sender<Stage>,
+        entered: &mut Option<Entered>,
+    ) -> Result<Option<(Arc<Member>, Running)>, NotStarted> {
+        let config = &self.config;
+        let identity = match NodeIdentity::load(&config.data_dir)? {
+            Some(identity) => identity,
+            None => {
+                stage.send_replace(Stage::Outside);
+                match orders::outside(config, &mut self.orders, &self.stop).await {
+                    Some((identity, by)) => {
+                        *entered = Some(by);
+                        identity
+                    }
+                    None => return Ok(None),
+                }
+            }
+        };
+        if !is_here(config.address.ip()) {
+            return Err(NotStarted::Address(config.address.ip()));
+        }
+        tracing::debug!(node = %config.node, id = %identity.node_id, cluster = identity.cluster_id, "starting as a cluster member");
+        let who = (identity, self.build.clone());
+        Ok(Some(Member::start(config.clone(), who, &mut self.guard, &self.scripts, &self.remote, &self.withdrawn).await?))
+    }
+}
+
+/// A guard of another version does not report its supported levels, so it pins the node to the
+/// first.
+fn build_facts(guard_version: &str) -> BuildFacts {
+    let old_guard = (guard_version != build_info::version()).then(|| guard_version.to_owned());
+    let max_level = if old_guard.is_some() { Level::FIRST } else { Level::MAX };
+    BuildFacts { commit: build_info::commit().map(str::to_owned), max_level, old_guard }
+}
+
+fn stop_on_signals(tasks: &Tasks, stop: CancellationToken) -> Result<(), AgentError> {
+    let mut terminate = signal(SignalKind::terminate()).map_err(AgentError::Signals)?;
+    let mut interrupt = signal(SignalKind::interrupt()).map_err(AgentError::Signals)?;
+    tasks.spawn("stop signals", &stop.clone(), async move {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+            () = stop.cancelled() => {}
+        }
+        stop.cancel();
+    });
+    Ok(())
+}
+
+/// Handles a SIGHUP sent directly to the worker like one that the guard forwards.
+fn reload_on_signals(tasks: &Tasks, reload: Arc<Notify>, stop: CancellationToken) -> Result<(), AgentError> {
+    let mut hang_up = signal(SignalKind::hangup()).map_err(AgentError::Signals)?;
+    tasks.spawn("reload signals", &stop.clone(), async move {
+        // Cancel-safe: a stopping worker has no use for a pending signal.
+        while let Some(Some(())) = stop.run_until_cancelled(hang_up.recv()).await {
+            reload.notify_one();
+        }
+    });
+    Ok(())
+}

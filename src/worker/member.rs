@@ -1,0 +1,273 @@
+//! The running cluster member: its startup, and the handle through which the API uses it.
+
+mod condition_task;
+mod status;
+
+use super::{
+    event_task::history,
+    handover::Handovers,
+    machine_task::Machine,
+    member_error::MemberError,
+    own_counters_task::ZeroCounters,
+    own_vips_task::{MoveVip, VipMoved},
+    refusals::refused,
+    remote_task::{self, Remote},
+    running::Running,
+    start::Parts,
+    wires::{Sink, Wires},
+};
+use lvs_api::{AdminError, CHANGE_DEADLINE};
+use lvs_base::{build_info, clock::{BootClock, Clock, unix_ms}, tasks::Tasks};
+use lvs_model::{config::AgentConfig, NodeId, NodeName, Role, state::{ClusterState, Command, Target}, verdict::Observation};
+use lvs_events::{EventHistory, Troubles};
+use lvs_cluster::{gossip::{BuildFacts, ClusterView, Facts, KeyInventory}, members::{ClusterMember, MemberSettings, NodeIdentity, refuse_clone, renewal_task}, raft::{Committed, RaftNode, RaftView}};
+use lvs_vip::guard::{GuardChannel, GuardProblem};
+use lvs_health::io::script::ScriptRunner;
+use lvs_dataplane::{kernel::io::{self as kernel, Linux}, reconcile::{Owned, ReconcileReport}};
+use lvs_transport::io::files;
+use crate::{status::conditions::StartTimes, verify::{Answer, Question}};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::UdpSocket,
+    sync::Arc,
+};
+use tokio::sync::{Mutex, watch};
+use tokio_util::sync::CancellationToken;
+use zeroize::Zeroizing;
+
+/// The lifecycle stage of this node's member.
+#[derive(Clone)]
+pub enum Stage {
+    /// The node is not in a cluster.
+    Outside,
+    /// The member cannot start, for this reason.
+    NotStarted(String),
+    Running(Arc<Member>),
+}
+
+impl Stage {
+    /// Returns the running member, or the reason why there is none.
+    pub fn member(&self) -> Result<Arc<Member>, AdminError> {
+        match self {
+            Self::Outside => Err(AdminError::NotInCluster),
+            Self::NotStarted(why) => Err(AdminError::NotStarted(why.clone())),
+            Self::Running(member) => Ok(member.clone()),
+        }
+    }
+}
+
+/// The API's handle to a running member.
+pub struct Member {
+    config: Arc<AgentConfig>,
+    cluster: ClusterMember,
+    state: watch::Receiver<Arc<ClusterState>>,
+    raft_view: watch::Receiver<RaftView>,
+    view: watch::Receiver<Arc<ClusterView>>,
+    own: watch::Receiver<Arc<BTreeMap<Target, Observation>>>,
+    report: watch::Receiver<ReconcileReport>,
+    troubles: watch::Receiver<Vec<String>>,
+    seen_by_guard: watch::Receiver<Vec<GuardProblem>>,
+    unmoved: watch::Receiver<Troubles>,
+    key_files: Arc<Mutex<()>>,
+    machine: Machine,
+    start_times: std::sync::Mutex<Arc<StartTimes>>,
+}
+
+impl Member {
+    pub fn raft(&self) -> &RaftNode {
+        self.cluster.raft()
+    }
+
+    /// The replicated state as far as this node has applied it.
+    pub fn state(&self) -> Arc<ClusterState> {
+        self.state.borrow().clone()
+    }
+
+    /// The index of the last Raft log entry included in [`Self::state`].
+    pub fn applied(&self) -> u64 {
+        self.raft_view.borrow().applied
+    }
+
+    /// The current gossip view.
+    pub fn view(&self) -> Arc<ClusterView> {
+        self.view.borrow().clone()
+    }
+
+    /// Lock this before writing key or certificate files.
+    pub fn key_files(&self) -> &Mutex<()> {
+        &self.key_files
+    }
+
+    /// Commits a change and waits until this node has applied it, so that the next request sees it.
+    /// Waiting for a configuration revision would not do, since most changes do not raise it.
+    pub async fn change(&self, change: Command) -> Result<Committed, AdminError> {
+        self.raft().propose_and_see(change, CHANGE_DEADLINE).await.map_err(refused)
+    }
+
+    /// Queries `node`, or by default all members (only directors, for IPVS queries). Fails if
+    /// `node` is unknown.
+    pub async fn ask_machines(
+        &self,
+        node: Option<NodeName>,
+        question: Question,
+    ) -> Result<Vec<(NodeName, Result<Answer, String>)>, AdminError> {
+        let asked = self.node_or_all(node, question.is_of_directors())?;
+        Ok(self.machine.ask(self.raft(), asked, question).await)
+    }
+
+    /// Resets the IPVS counters on `node`, or on every director. Fails if `node` is unknown.
+    pub async fn zero_counters(
+        &self,
+        node: Option<NodeName>,
+        order: &ZeroCounters,
+    ) -> Result<Vec<(NodeName, Result<(), String>)>, AdminError> {
+        let asked = self.node_or_all(node, true)?;
+        Ok(self.machine.zero_counters(self.raft(), asked, order).await)
+    }
+
+    fn node_or_all(&self, node: Option<NodeName>, only_directors: bool) -> Result<BTreeMap<NodeName, NodeId>, AdminError> {
+        let state = self.state();
+        if let Some(unknown) = node.as_ref().filter(|node| !state.nodes.contains_key(*node)) {
+            return Err(AdminError::Invalid(format!("no node is named `{unknown}`: see `lvs-agent node list`")));
+        }
+        let asked = state.nodes.values().filter(|record| match &node {
+            Some(node) => *node == record.name,
+            None => !only_directors || record.roles.has(Role::Director),
+        });
+        Ok(asked.map(|record| (record.name.clone(), record.id)).collect())
+    }
+
+    /// Queries the reachable directors. Also returns the names of the unreachable ones.
+    pub async fn ask_directors(&self, question: Question) -> (Vec<(NodeName, Result<Answer, String>)>, Vec<NodeName>) {
+        let (state, view) = (self.state(), self.view());
+        let is_heard = |name: &NodeName| *name == self.config.node || view.nodes.get(name).is_some_and(|node| node.live);
+        let (heard, unheard): (Vec<_>, Vec<_>) = state.directors().partition(|record| is_heard(&record.name));
+        let asked = heard.into_iter().map(|record| (record.name.clone(), record.id)).collect();
+        let unheard = unheard.into_iter().map(|record| record.name.clone()).collect();
+        (self.machine.ask(self.raft(), asked, question).await, unheard)
+    }
+
+    /// The events that reachable members recorded since `since_unix_ms`.
+    pub async fn events(&self, since_unix_ms: u64) -> EventHistory {
+        history(&self.machine, self.raft(), since_unix_ms).await.0
+    }
+
+    /// The latest reconcile report.
+    pub fn report(&self) -> ReconcileReport {
+        self.report.borrow().clone()
+    }
+
+    /// Returns true if a leader with a quorum is known.
+    pub fn has_quorum(&self) -> bool {
+        self.raft_view.borrow().quorum
+    }
+
+    /// Subscribes to the gossip view.
+    pub fn views(&self) -> watch::Receiver<Arc<ClusterView>> {
+        self.view.clone()
+    }
+
+    /// Makes a member, or this node, hand over a VIP group.
+    pub async fn hand_over(&self, node: &NodeName, id: NodeId, order: MoveVip) -> Result<VipMoved, String> {
+        self.machine.hand_over(self.raft(), (node, id), order).await
+    }
+
+    pub fn handovers(&self) -> &Handovers {
+        &self.machine.handovers
+    }
+
+    /// Starts all tasks. On return, the guard has this node's identity and the membership stored on
+    /// disk.
+    pub async fn start(
+        config: Arc<AgentConfig>,
+        (identity, build): (NodeIdentity, BuildFacts),
+        guard: &mut GuardChannel,
+        scripts: &ScriptRunner,
+        remote: &Remote,
+        withdrawn: &watch::Sender<bool>,
+    ) -> Result<(Arc<Self>, Running), MemberError> {
+        if config.node != identity.name {
+            return Err(MemberError::Renamed { config: config.node.clone(), identity: identity.name });
+        }
+        let node_key = files::node_key(&config.data_dir)?;
+        let pkcs8 = Zeroizing::new(node_key.pkcs8().to_vec());
+        guard.handle.hello(identity.node_id, identity.cluster_id.clone(), identity.timing, pkcs8)?;
+        let credentials = renewal_task::load(&config).map_err(MemberError::Credentials)?;
+        refuse_clone(&config, &credentials).await?;
+        let data_plane = Linux::open(&config.data_dir)?;
+        let owned = Owned::open(&config.data_dir)?;
+        let unix_ms = unix_ms(BootClock.unix_now());
+        let generation = files::next_session(&config.data_dir, "gossip", unix_ms)?;
+        let listener = remote_task::listen(&config).await?;
+        // Test the port here. Gossip binds it in its own task, where a failure would end the
+        // worker.
+        UdpSocket::bind(config.address).map_err(|source| MemberError::Gossip { listen: config.address, source })?;
+        let (live_out, live) = watch::channel(BTreeSet::new());
+        let shutdown = CancellationToken::new();
+        let settings = MemberSettings {
+            data_dir: config.data_dir.clone(),
+            identity: identity.clone(),
+            addr: config.address,
+            credentials: credentials.clone(),
+        };
+        // This is the last fallible step, because it would have to be undone. Raft outlives the
+        // tasks that use it, so it has its own token.
+        let membership_observer = Arc::new(Sink(guard.handle.clone()));
+        let cluster = ClusterMember::start(settings, membership_observer, live, CancellationToken::new()).await?;
+        let raft = cluster.raft().clone();
+        let facts = Facts {
+            roles: config.roles.clone(),
+            addr: config.address,
+            version: build_info::version().to_owned(),
+            kernel: kernel::capabilities().await,
+            holds: KeyInventory::default(),
+            withdrawn: *withdrawn.borrow(),
+            lacks_scripts: config.scripts.is_none(),
+            build,
+            replica: Default::default(),
+        };
+        let wires = Wires::new(&config, &raft, facts.clone(), guard, withdrawn);
+        let member = Arc::new(Self {
+            config: config.clone(),
+            cluster: cluster.clone(),
+            state: raft.state(),
+            raft_view: raft.view(),
+            view: wires.view.1.clone(),
+            own: wires.own.1.clone(),
+            report: wires.report.1.clone(),
+            troubles: wires.troubles.1.clone(),
+            seen_by_guard: guard.remarks.clone(),
+            unmoved: wires.unmoved.1.clone(),
+            key_files: Arc::default(),
+            machine: wires.machine(&config, &raft),
+            start_times: Default::default(),
+        });
+        let parts = Parts {
+            config,
+            identity,
+            cluster,
+            facts,
+            node_key: Arc::new(node_key),
+            credentials,
+            key_files: member.key_files.clone(),
+            renew_now: guard.reload.clone(),
+            data_plane,
+            owned,
+            live: live_out,
+            guard: guard.handle.clone(),
+            scripts: scripts.clone(),
+            withdrawn: withdrawn.clone(),
+            tasks: Tasks::default(),
+            shutdown,
+        };
+        if let Some(listener) = listener {
+            remote.serve(listener, parts.credentials.clone(), &parts.tasks, &parts.shutdown);
+        }
+        parts.tasks.spawn(
+            "conditions",
+            &parts.shutdown,
+            condition_task::run(member.clone(), wires.all_conditions.0.clone(), parts.shutdown.child_token()),
+        );
+        Ok((member, parts.start(wires, generation)))
+    }
+}

@@ -1,0 +1,87 @@
+//! Keeps this node's conditions current, and logs and records the critical ones.
+
+use super::Member;
+use lvs_base::{clock::{BootClock, Clock, unix_ms}, tasks::{blocking, cost_of, send_news}};
+use lvs_events::Alarms;
+use lvs_model::{Condition, EventKind, Severity};
+use crate::status::conditions::LONGEST_GRACE;
+use futures_util::{
+    StreamExt,
+    stream::{self, BoxStream},
+};
+use std::{future::poll_fn, sync::Arc, task::Poll, time::Duration};
+use tokio::{sync::watch, time::sleep};
+use tokio_util::sync::CancellationToken;
+
+/// The shortest pause between two evaluations.
+const DEBOUNCE: Duration = Duration::from_millis(250);
+/// An evaluation walks all servers. Pausing for this multiple of its cost keeps the task at 2% of a
+/// processor, up to [`LONGEST_PAUSE`].
+const PAUSE_PER_COST: u32 = 50;
+const LONGEST_PAUSE: Duration = Duration::from_secs(10);
+/// Some conditions start without any input changing, such as an expiring certificate.
+const IDLE: Duration = Duration::from_secs(60);
+
+/// Runs until `shutdown`, and publishes the conditions on `out` once the rules are loaded.
+pub async fn run(member: Arc<Member>, out: watch::Sender<Option<Vec<Condition>>>, shutdown: CancellationToken) {
+    let (mut alarms, mut changes) = (Alarms::default(), Changes::of(&member));
+    let watch = async {
+        loop {
+            // The rules are incomplete while the log is being replayed.
+            let loaded = member.raft_view.borrow().loaded.then(|| member.clone());
+            let (conditions, cost) = blocking(|| cost_of(|| loaded.map(|member| member.conditions()))).await;
+            send_news(&out, conditions.clone());
+            let conditions = conditions.unwrap_or_default();
+            let now = unix_ms(BootClock.unix_now());
+            let may_escalate = conditions.iter().any(|condition| is_in_grace(condition, now));
+            for change in alarms.update(conditions) {
+                let Condition { code, subject, message, fix, .. } = &change.condition;
+                match change.kind {
+                    EventKind::ConditionRaised => tracing::warn!(code, subject, what = message, fix, "critical condition"),
+                    _ => tracing::info!(code, subject, "critical condition cleared"),
+                }
+                member.machine.events.add(change.event(&member.config.node, now));
+            }
+            sleep((cost * PAUSE_PER_COST).clamp(DEBOUNCE, LONGEST_PAUSE)).await;
+            // Cancel-safe: a change that is not seen now is seen by the next call.
+            tokio::select! {
+                () = changes.next() => {}
+                () = sleep(if may_escalate { DEBOUNCE } else { IDLE }) => {}
+            }
+        }
+    };
+    shutdown.run_until_cancelled(watch).await;
+}
+
+/// Receivers for everything from which conditions are derived.
+struct Changes(Vec<BoxStream<'static, ()>>);
+
+impl Changes {
+    fn of(member: &Member) -> Self {
+        fn each<T: Send + Sync + 'static>(source: &watch::Receiver<T>) -> BoxStream<'static, ()> {
+            stream::unfold(source.clone(), |mut source| async { source.changed().await.ok().map(|()| ((), source)) })
+                .fuse()
+                .boxed()
+        }
+        let Member { state, raft_view, view, report, troubles, seen_by_guard, unmoved, machine, .. } = member;
+        let posted = &machine.conditions.subscribe();
+        let cluster = [each(state), each(raft_view), each(view)];
+        let local = [each(report), each(troubles), each(seen_by_guard), each(unmoved), each(posted)];
+        Self(cluster.into_iter().chain(local).collect())
+    }
+
+    /// Waits until any input has changed, and marks all as seen. Cancel-safe.
+    async fn next(&mut self) {
+        poll_fn(|context| {
+            let changed =
+                self.0.iter_mut().map(|source| source.poll_next_unpin(context)).filter(|polled| *polled == Poll::Ready(Some(())));
+            if changed.count() > 0 { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
+    }
+}
+
+fn is_in_grace(condition: &Condition, now_unix_ms: u64) -> bool {
+    condition.severity == Severity::Info
+        && Duration::from_millis(now_unix_ms.saturating_sub(condition.since_unix_ms)) <= LONGEST_GRACE
+}

@@ -1,0 +1,122 @@
+//! Hands over a VIP group that this node holds, at a director's request.
+
+use lvs_vip::{guard::GuardHandle, lease::holder::OFFERS_WITHIN_TTLS};
+use lvs_model::{Holding, NodeId, Ownership, TimingProfile, VipGroup, VipName};
+use lvs_cluster::rpc::{Ask, Topic};
+use serde::{Deserialize, Serialize};
+use std::{collections::BTreeSet, time::Duration};
+use tokio::{sync::watch, time::timeout};
+
+/// The successor announces the VIP immediately; the former holder waits this long to see that.
+const ANNOUNCED_WITHIN: Duration = Duration::from_secs(1);
+/// A VRRP successor follows within one advertisement interval. This caps the wait for long
+/// intervals.
+const FOLLOWED_WITHIN: Duration = Duration::from_secs(9);
+
+/// RPC that asks the holder of a VIP group to hand it to another director.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct MoveVip {
+    pub group: VipName,
+    /// The successor. The holder's own id means: yield to a non-member VRRP router.
+    pub to: NodeId,
+    /// True for a switchover by an administrator, false for an automatic move.
+    pub by_hand: bool,
+}
+
+/// The holder has released the group.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct VipMoved {
+    /// The time during which no director had the VIP, if it was measured.
+    pub nobody_had_it: Option<Duration>,
+}
+
+impl Ask for MoveVip {
+    const TOPIC: Topic = Topic::SwitchOver;
+    type Answer = Result<VipMoved, String>;
+}
+
+/// The guard's channels that a switchover uses.
+#[derive(Clone)]
+pub struct OwnVips {
+    pub guard: GuardHandle,
+    pub ownership: watch::Receiver<Ownership>,
+    /// The latest completed switchover and its measured gap.
+    pub switched_over: watch::Receiver<Option<(VipName, Duration)>>,
+    /// The groups that an administrator moved away from this director.
+    pub moved_off: watch::Sender<BTreeSet<VipName>>,
+}
+
+impl OwnVips {
+    /// Hands over a group that this node holds. `rules` is the group's configuration.
+    pub async fn hand_over(&self, order: MoveVip, timing: TimingProfile, rules: Option<&VipGroup>) -> Result<VipMoved, String> {
+        let MoveVip { group, to, by_hand } = order;
+        let (mut ownership, mut seen) = (self.ownership.clone(), self.switched_over.clone());
+        seen.mark_unchanged();
+        let holds = |ownership: &Ownership| ownership.get(&group).is_some_and(|holding| holding.is_held());
+        if !holds(&ownership.borrow()) {
+            return Err(format!("it is no longer active for VIP group {group}"));
+        }
+        let is_by_vrrp = matches!(ownership.borrow().get(&group), Some(Holding::Master { .. }));
+        self.guard.switch_over(group.clone(), to).map_err(|gone| gone.to_string())?;
+        let patience = timing.ttl() * (OFFERS_WITHIN_TTLS + 1);
+        match timeout(patience, ownership.wait_for(|ownership| !holds(ownership))).await {
+            Ok(Ok(_)) => {}
+            Ok(Err(_)) => return Err("its guard process has exited".to_owned()),
+            Err(_) => {
+                return Err(format!(
+                    "the target did not offer to take over within {} ms: it is unreachable, not ready, or cannot reach a majority of the voters",
+                    patience.as_millis()
+                ));
+            }
+        }
+        // Under VRRP the priorities decide whether it returns.
+        if by_hand && !is_by_vrrp {
+            self.moved_off.send_if_modified(|groups| groups.insert(group.clone()));
+        }
+        let announced = async {
+            while seen.changed().await.is_ok() {
+                let news = seen.borrow_and_update().clone();
+                if let Some((_, nobody_had_it)) = news.filter(|(of, _)| *of == group) {
+                    return Some(nobody_had_it);
+                }
+            }
+            None
+        };
+        let nobody_had_it = match rules.and_then(announced_within) {
+            Some(within) => timeout(within, announced).await.ok().flatten(),
+            None => None,
+        };
+        Ok(VipMoved { nobody_had_it })
+    }
+}
+
+/// The time within which the successor's announcement is expected. `None` if the group has no
+/// addresses, or has a virtual MAC, whose announcements look like this node's own.
+fn announced_within(group: &VipGroup) -> Option<Duration> {
+    let is_heard = !group.addresses.is_empty() && group.virtual_mac().is_none();
+    is_heard.then(|| ANNOUNCED_WITHIN + followed_within(group))
+}
+
+/// The extra time that a VRRP successor needs. A lease successor needs none, because it has offered
+/// beforehand.
+pub fn followed_within(group: &VipGroup) -> Duration {
+    group.vrrp.as_ref().map_or(Duration::ZERO, |instance| instance.interval.min(FOLLOWED_WITHIN))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use lvs_model::{VrrpInstance, state::fixture::vip};
+
+    #[test]
+    fn announcement_timeout_depends_on_vrrp_and_mac() {
+        let by_vrrp = |instance| VipGroup { vrrp: Some(instance), ..vip("web", 1) };
+        let interval = Duration::from_secs(40);
+        let within = |group: &VipGroup| announced_within(group).map(|within| within.as_secs());
+        assert_eq!(within(&vip("web", 1)), Some(1));
+        assert_eq!(within(&by_vrrp(VrrpInstance::new(51))), Some(2));
+        assert_eq!(within(&by_vrrp(VrrpInstance { interval, ..VrrpInstance::new(51) })), Some(10));
+        assert_eq!(within(&by_vrrp(VrrpInstance { virtual_mac: true, ..VrrpInstance::new(51) })), None);
+        assert_eq!(within(&VipGroup { addresses: BTreeSet::new(), ..vip("web", 1) }), None);
+    }
+}

@@ -1,0 +1,343 @@
+//! Tests of candidate order, interfaces, readiness and withdrawal.
+
+use super::*;
+use lvs_cluster::gossip::NodeView;
+use lvs_health::track::TrackFinding;
+use lvs_model::{ForwardMethod, Role, Roles, VrrpInstance, state::{Command, fixture::{cluster, joined, name, server_of, vip}}};
+
+/// A cluster with these directors, in join order, and these VIP groups.
+fn directors_and_groups(directors: &[&str], groups: &[&str]) -> ClusterState {
+    let mut state = ClusterState::default();
+    for (number, director) in (1..).zip(directors) {
+        state.apply(&joined(director, number, Role::Director)).unwrap();
+    }
+    state.apply(&joined("r1", 91, Role::RealServer)).unwrap();
+    state.apply(&joined("w1", 92, Role::Witness)).unwrap();
+    state.rules.vips = (101..).zip(groups).map(|(number, group)| (name(group), vip(group, number))).collect();
+    state
+}
+
+/// One `group: candidates` line per group.
+fn orders(state: &ClusterState) -> Vec<String> {
+    let line = |order: GroupOrder| format!("{}: {:?}", order.group.name, order.candidates);
+    guard_orders(state, &name("r1"), &BTreeMap::new(), &BTreeSet::new()).into_iter().map(line).collect()
+}
+
+#[test]
+fn groups_start_at_different_directors() {
+    let state = directors_and_groups(&["d1", "d2", "d3"], &["a", "b", "c", "d"]);
+    assert_eq!(orders(&state), ["a: [n1, n2, n3]", "b: [n2, n3, n1]", "c: [n3, n1, n2]", "d: [n1, n2, n3]"]);
+    assert_eq!(orders(&directors_and_groups(&["d1"], &["a", "b"])), ["a: [n1]", "b: [n1]"]);
+}
+
+#[test]
+fn sync_group_starts_at_one_director() {
+    let mut state = directors_and_groups(&["d1", "d2"], &["a", "b", "c"]);
+    for (group, vrid) in [("b", 1), ("c", 2)] {
+        let instance = VrrpInstance { sync: Some(name("pair")), ..VrrpInstance::new(vrid) };
+        state.rules.vips.get_mut(&name(group)).unwrap().vrrp = Some(instance);
+    }
+    assert_eq!(orders(&state), ["a: [n1, n2]", "b: [n2, n1]", "c: [n2, n1]"]);
+    let priorities =
+        |me| guard_orders(&state, &name(me), &BTreeMap::new(), &BTreeSet::new()).into_iter().map(|order| order.priority.well);
+    assert_eq!(
+        (priorities("d1").collect::<Vec<_>>(), priorities("d2").collect::<Vec<_>>()),
+        (vec![0, 140, 140], vec![0, 150, 150])
+    );
+}
+
+#[test]
+fn track_affects_whole_vrrp_sync_group() {
+    let mut state = directors_and_groups(&["d1", "d2"], &["a", "b", "c", "d"]);
+    for (group, vrid, sync) in [("a", 1, Some(name("pair"))), ("b", 2, Some(name("pair"))), ("c", 3, None)] {
+        state.rules.vips.get_mut(&name(group)).unwrap().vrrp = Some(VrrpInstance { sync, ..VrrpInstance::new(vrid) });
+    }
+    let lines = "[[track]]\nname = \"uplink\"\ntype = \"interface\"\ninterface = \"eth1\"\nweight = -30\nvips = [\"a\", \"d\"]\n";
+    let mut orders = guard_orders(&state, &name("d1"), &BTreeMap::new(), &BTreeSet::new());
+    let priorities = |orders: &[GroupOrder]| orders.iter().map(|order| order.priority.well).collect::<Vec<_>>();
+    assert_eq!(priorities(&orders), [150, 150, 150, 0]);
+    let (tracks, rules) = (config(lines).tracks, orders.clone());
+    weigh(&mut orders, &tracks, &TrackFindings::new(), &Ownership::new());
+    assert_eq!(priorities(&orders), [120, 120, 150, 0]);
+    // The previous worker knew that the track passes.
+    let master = |group: &str| (name::<VipName>(group), Holding::Master { since_unix_ms: 0, priority: 150, rivals: 0 });
+    let ownership: Ownership = ["a", "b"].map(master).into();
+    orders = rules.clone();
+    weigh(&mut orders, &tracks, &TrackFindings::new(), &ownership);
+    assert_eq!(priorities(&orders), [150, 150, 150, 0]);
+    let fails = TrackFinding::Fails { cost: Some(30), adds: -30, why: String::new() };
+    orders = rules;
+    weigh(&mut orders, &tracks, &[(name("uplink"), fails)].into(), &ownership);
+    assert_eq!(priorities(&orders), [120, 120, 150, 0]);
+}
+
+#[test]
+fn node_in_maintenance_is_no_candidate() {
+    let mut state = directors_and_groups(&["d1", "d2", "d3"], &["a", "b"]);
+    state.apply(&Command::NodeMaintenance { name: name("d2"), on: true, force: false, at_unix_s: 1 }).unwrap();
+    assert_eq!(orders(&state), ["a: [n1, n3]", "b: [n3, n1]"]);
+    assert!(in_maintenance(&state, &name("d2")).is_some() && in_maintenance(&state, &name("d1")).is_none());
+}
+
+#[test]
+fn prefer_orders_and_only_restricts_candidates() {
+    let mut state = directors_and_groups(&["d1", "d2", "d3"], &["a", "b"]);
+    let group = state.rules.vips.get_mut(&name("b")).unwrap();
+    group.preference.prefer = vec![name("d1"), name("d9")];
+    assert_eq!(orders(&state), ["a: [n1, n2, n3]", "b: [n1, n2, n3]"]);
+    state.rules.vips.get_mut(&name("b")).unwrap().preference.prefer = vec![name("d3")];
+    assert_eq!(orders(&state), ["a: [n1, n2, n3]", "b: [n3, n2, n1]"]);
+    state.rules.vips.get_mut(&name("b")).unwrap().preference.only = [name("d1"), name("d3")].into();
+    assert_eq!(orders(&state), ["a: [n1, n2, n3]", "b: [n3, n1]"]);
+    let orders = guard_orders(&state, &name("d2"), &BTreeMap::new(), &BTreeSet::new());
+    let said = obstacles(&orders, &name("d2"), &BTreeSet::new(), Obstacles::new(), None);
+    assert_eq!(said, [(name("b"), NOT_NAMED.to_owned())].into());
+}
+
+#[test]
+fn only_restricts_vrrp_priorities() {
+    let mut state = directors_and_groups(&["d1", "d2", "d3"], &["a"]);
+    let group = state.rules.vips.get_mut(&name("a")).unwrap();
+    group.vrrp = Some(VrrpInstance { priorities: [(name("d3"), 100)].into(), ..VrrpInstance::new(1) });
+    group.preference.only = [name("d2"), name("d3")].into();
+    assert_eq!(orders(&state), ["a: [n2, n3]"]);
+    let well = |me| guard_orders(&state, &name(me), &BTreeMap::new(), &BTreeSet::new())[0].priority.well;
+    assert_eq!(["d2", "d3"].map(well), [150, 100], "d1 does not count in the ranking");
+}
+
+#[test]
+fn rejoin_with_new_id_keeps_candidate_order() {
+    let mut state = directors_and_groups(&["d2", "d1"], &["a", "b"]);
+    assert_eq!(orders(&state), ["a: [n2, n1]", "b: [n1, n2]"]);
+    // d1 rejoins with an empty disk.
+    state.apply(&joined("d1", 2, Role::Director)).unwrap();
+    assert_eq!(orders(&state), ["a: [n5, n1]", "b: [n1, n5]"]);
+}
+
+#[test]
+fn packet_policy_follows_node_roles() {
+    let mut state = cluster();
+    let packets = |state: &ClusterState| {
+        ["d1", "r1"].map(|node| guard_orders(state, &name(node), &BTreeMap::new(), &BTreeSet::new())[0].packets)
+    };
+    assert_eq!(packets(&state), [Packets::Forward, Packets::Take]);
+    server_of(&mut state.rules, "r2").address = state.nodes[&name("d1")].addr.ip();
+    assert_eq!(packets(&state), [Packets::Stop, Packets::Take], "a pure director has no VIP on lo");
+    state.nodes.get_mut(&name("d1")).unwrap().roles = Roles::new([Role::Director, Role::RealServer]).unwrap();
+    assert_eq!(packets(&state), [Packets::Take; 2]);
+    let server = server_of(&mut state.rules, "r2");
+    (server.address, server.node) = ("10.0.1.11".parse().unwrap(), Some(name("d1")));
+    assert_eq!(packets(&state), [Packets::Take; 2], "at another address of that node");
+    state.rules.services.clear();
+    assert_eq!(packets(&state), [Packets::Stop; 2]);
+}
+
+#[test]
+fn arp_is_suppressed_except_under_nat() {
+    let mut state = cluster();
+    let silent = |state: &ClusterState| {
+        ["d1", "r1"].map(|node| guard_orders(state, &name(node), &BTreeMap::new(), &BTreeSet::new())[0].is_silent)
+    };
+    assert_eq!(silent(&state), [false, true]);
+    server_of(&mut state.rules, "r1").forward = ForwardMethod::Nat;
+    assert_eq!(silent(&state), [false, false]);
+}
+
+#[test]
+fn no_directors_means_no_candidates() {
+    assert_eq!(orders(&directors_and_groups(&[], &["a", "b"])), ["a: []", "b: []"]);
+    assert_eq!(orders(&directors_and_groups(&["d1"], &[])), [""; 0]);
+}
+
+/// agent.toml of d1 with these lines.
+fn config(lines: &str) -> AgentConfig {
+    let text = format!("node = \"d1\"\nroles = [\"director\"]\naddress = \"10.0.0.11\"\n{lines}");
+    AgentConfig::parse("agent.toml", &text, "d1").unwrap()
+}
+
+/// Two directors and groups on interfaces of these names.
+fn groups_on(interfaces: &[&str]) -> ClusterState {
+    let mut state = directors_and_groups(&["d1", "d2"], &["a", "b", "c"][..interfaces.len()]);
+    for (group, interface) in state.rules.vips.values_mut().zip(interfaces) {
+        group.interface = (*interface).to_owned();
+    }
+    state
+}
+
+#[test]
+fn interface_and_interfaces_map_to_local_names() {
+    let placed = |named: &[&str], lines: &str| {
+        let placed = interfaces(&groups_on(named), &config(lines));
+        placed.into_values().collect::<Vec<_>>()
+    };
+    assert_eq!(placed(&["eth0", "eth0"], ""), ["eth0"]);
+    assert_eq!(placed(&["eth0", "eth0"], "interface = \"bond0\"\n"), ["bond0"], "`interface` renames the only one");
+    assert_eq!(placed(&["eth0", "eth1"], "interface = \"bond0\"\n"), ["eth0", "eth1"], "both must not map to one interface");
+    assert_eq!(placed(&["eth0", "eth1"], "[interfaces]\neth1 = \"ens4\"\n"), ["eth0", "ens4"]);
+    let both = "interface = \"bond0\"\n[interfaces]\neth1 = \"ens4\"\n";
+    assert_eq!((placed(&["eth0"], both), placed(&["eth1"], both)), (vec!["bond0".to_owned()], vec!["ens4".to_owned()]));
+}
+
+#[test]
+fn ambiguous_interface_is_reported() {
+    let said = |named: &[&str], lines: &str| {
+        unused_interface(&groups_on(named), &config(lines)).map(|problem| lvs_model::Problem::line(&problem))
+    };
+    let ambiguous = said(&["eth0", "eth1"], "interface = \"bond0\"\n").unwrap();
+    assert!(ambiguous.contains("[interfaces] what eth0 and what eth1 is called"), "{ambiguous}");
+    assert_eq!(said(&["eth0", "eth0"], "interface = \"bond0\"\n"), None);
+    assert_eq!(said(&["eth0", "eth1"], ""), None);
+    assert_eq!(said(&["eth0", "eth1"], "interface = \"bond0\"\n[interfaces]\neth0 = \"ens3\"\neth1 = \"ens4\"\n"), None);
+}
+
+#[test]
+fn missing_interface_removes_own_candidacy() {
+    let (state, here) = (groups_on(&["eth0", "eth1"]), config("[interfaces]\neth1 = \"ens4\"\n"));
+    let orders = |absent: &[&str]| {
+        let absent = absent.iter().map(|name| (*name).to_owned()).collect();
+        let orders = guard_orders(&state, &here.node, &interfaces(&state, &here), &absent);
+        orders.iter().map(|order| format!("{}: {:?}", order.group.interface, order.candidates)).collect::<Vec<_>>()
+    };
+    assert_eq!(orders(&[]), ["eth0: [n1, n2]", "ens4: [n2, n1]"]);
+    assert_eq!(orders(&["ens4"]), ["eth0: [n1, n2]", "ens4: [n2]"]);
+    assert_eq!(orders(&["eth0", "ens4"]), ["eth0: [n2]", "ens4: [n2]"]);
+}
+
+#[test]
+fn group_needs_the_interfaces_of_all_addresses() {
+    let (mut state, here) = (groups_on(&["eth0"]), config("[interfaces]\neth1 = \"ens4\"\n"));
+    let group = state.rules.vips.values_mut().next().unwrap();
+    let inner = "10.1.0.1".parse().unwrap();
+    group.addresses.insert(inner);
+    group.elsewhere.insert(inner, "eth1".to_owned());
+    let interfaces = interfaces(&state, &here);
+    let order = |absent: &[&str]| {
+        guard_orders(&state, &here.node, &interfaces, &absent.iter().map(|name| (*name).to_owned()).collect()).remove(0)
+    };
+    assert_eq!(order(&[]).group.interface_of(inner), "ens4");
+    assert_eq!((order(&[]).candidates.len(), order(&["ens4"]).candidates.len()), (2, 1));
+    let said = obstacles(&[order(&[])], &name("d1"), &["ens4".to_owned()].into(), Obstacles::new(), None);
+    assert_eq!(said.into_values().collect::<Vec<_>>(), ["interface ens4 is missing"]);
+}
+
+#[test]
+fn most_specific_blocker_wins() {
+    let state = directors_and_groups(&["d1"], &["a"]);
+    let refused = || Obstacles::from([(name("a"), "no permission".to_owned())]);
+    let said = |absent: &[&str], refused, ready: Option<bool>, trouble: Option<&str>| {
+        let report = ReconcileReport { ready: false, error: trouble.map(str::to_owned), ..ReconcileReport::default() };
+        let absent = absent.iter().map(|name| (*name).to_owned()).collect();
+        let groups = guard_orders(&state, &name("d1"), &BTreeMap::new(), &absent);
+        obstacles(&groups, &name("d1"), &absent, refused, unready(ready, &report)).remove(&name("a"))
+    };
+    assert_eq!(said(&[], Obstacles::new(), Some(true), None), None);
+    assert_eq!(said(&[], Obstacles::new(), None, None).as_deref(), Some("the kernel is not programmed yet"));
+    let trouble = said(&[], Obstacles::new(), Some(false), Some("no ip_vs"));
+    assert_eq!(trouble.as_deref(), Some("cannot program the kernel: no ip_vs"));
+    assert_eq!(said(&[], refused(), Some(false), None).as_deref(), Some("no permission"));
+    assert_eq!(said(&["eth0"], refused(), Some(false), None).as_deref(), Some("interface eth0 is missing"));
+    assert_eq!(said(&["eth9"], Obstacles::new(), Some(true), None), None, "another group uses that interface");
+    let uninformed = ReconcileReport { ready: true, ..ReconcileReport::default() };
+    assert_eq!(unready(Some(false), &uninformed).as_deref(), Some("waiting for the first health check results"));
+}
+
+#[test]
+fn unreachable_nodes_keep_their_last_state() {
+    let node = |live| {
+        let in_place = [(name("front"), Ok(()))].into();
+        NodeView { live, in_place, ..NodeView::default() }
+    };
+    let view = ClusterView { nodes: [(name("d1"), node(true)), (name("r1"), node(false))].into() };
+    assert_eq!(view.live(), [name("d1")].into());
+    let heard: Vec<(String, bool)> =
+        view.observer_reports().into_iter().map(|(name, word)| (name.to_string(), word.live)).collect();
+    assert_eq!(heard, [("d1".to_owned(), true), ("r1".to_owned(), false)]);
+    assert_eq!(in_place(&view)[&name::<NodeName>("r1")], VipsReady::from([(name("front"), Ok(()))]));
+    assert_eq!(ClusterView::default().live(), BTreeSet::new());
+}
+
+#[test]
+fn uninformed_director_yields_to_informed_one() {
+    let state = directors_and_groups(&["d1", "d2"], &["a"]);
+    let informed = |live, informed| NodeView { live, informed, ..NodeView::default() };
+    let known = |node: &str, view: NodeView| {
+        let view = ClusterView { nodes: [(name("d1"), informed(true, true)), (name(node), view)].into() };
+        informed_directors(&state, &view, &name("d1"))
+    };
+    assert!(known("d2", informed(true, true)));
+    assert!(!known("d2", informed(true, false)) && !known("d2", informed(false, true)));
+    // Only a director could hold it instead.
+    assert!(!known("r1", informed(true, true)) && !known("x", informed(true, true)));
+    // It first waits for results, then defers to directors that have them.
+    assert_eq!((readiness(true, None, true), readiness(false, None, false)), (Some(true), Some(false)));
+    assert_eq!((readiness(true, Some(false), true), readiness(true, Some(false), false)), (None, None));
+    assert_eq!((readiness(true, Some(true), true), readiness(true, Some(true), false)), (Some(false), Some(true)));
+}
+
+#[test]
+fn withdrawn_node_reports_all_vips_unavailable() {
+    let mut state = directors_and_groups(&["d1", "d2"], &["a", "b"]);
+    let here = config("");
+    let facts = |roles: &[Role]| Facts {
+        roles: Roles::new(roles.iter().copied()).unwrap(),
+        addr: here.address,
+        version: String::new(),
+        kernel: Vec::new(),
+        holds: lvs_cluster::gossip::KeyInventory::default(),
+        withdrawn: false,
+        lacks_scripts: false,
+        build: Default::default(),
+        replica: Default::default(),
+    };
+    let word = |roles: &[Role]| NodeState {
+        facts: facts(roles),
+        observations: BTreeMap::new(),
+        found_up: Default::default(),
+        in_place: [(name("gone"), Ok(()))].into(),
+        holding: BTreeMap::new(),
+        obstacles: Obstacles::new(),
+        less_fit: BTreeMap::new(),
+        moved_off: Default::default(),
+        network: None,
+        neighbours: Default::default(),
+        vip_probes: Default::default(),
+        conditions: Vec::new(),
+        revision: 3,
+        informed: true,
+    };
+    let said = withdrawn(word(&[Role::Director]), &state, &here);
+    assert!(said.facts.withdrawn && !said.informed);
+    let why = || WITHDRAWN.to_owned();
+    assert_eq!(said.obstacles, [(name("a"), why()), (name("b"), why())].into());
+    assert_eq!(said.in_place, [(name("gone"), Err(why()))].into(), "it is no longer ready for the VIP");
+    // A restarted real server has not reported any VIP as ready yet.
+    state.rules = lvs_model::state::fixture::web().into();
+    server_of(&mut state.rules, "r1").address = here.address.ip();
+    let said = withdrawn(NodeState { in_place: BTreeMap::new(), ..word(&[Role::RealServer]) }, &state, &here);
+    assert_eq!((said.obstacles, said.in_place), (Obstacles::new(), [(name("front"), Err(why()))].into()));
+}
+
+#[test]
+fn withdrawing_last_director_warns() {
+    let state = directors_and_groups(&["d1", "d2"], &["a"]);
+    let said = |live, withdrawn| {
+        let facts = Facts {
+            roles: Roles::new([Role::Director]).unwrap(),
+            addr: "10.0.0.12:7400".parse().unwrap(),
+            version: String::new(),
+            kernel: Vec::new(),
+            holds: lvs_cluster::gossip::KeyInventory::default(),
+            withdrawn,
+            lacks_scripts: false,
+            build: Default::default(),
+            replica: Default::default(),
+        };
+        let view = ClusterView { nodes: [(name("d2"), NodeView { live, facts: Some(facts), ..NodeView::default() })].into() };
+        undirected(&state, &view, &name("d1"))
+    };
+    assert_eq!(said(true, false), None);
+    assert!(said(false, false).is_some() && said(true, true).is_some());
+    assert_eq!(undirected(&state, &ClusterView::default(), &name("r1")), None, "r1 is not a director");
+    let none = directors_and_groups(&["d1", "d2"], &[]);
+    assert_eq!(undirected(&none, &ClusterView::default(), &name("d1")), None, "there are no VIPs");
+}

@@ -1,0 +1,237 @@
+//! Reports on this node's replica of the cluster state, and repairs it after a disk was restored.
+//!
+//! Raft itself updates a replica that merely lags. Two cases need a new log instead: a follower
+//! whose history differs from the leader's takes the leader's state, and a sole voter that has lost
+//! committed entries takes the state of a director that still has them.
+
+use super::standing::{Comparison, Standing};
+use lvs_base::{clock::{BootClock, Clock}, tasks::send_news};
+use lvs_cluster::{gossip::{ClusterView, ReplicaFacts}, rpc::{CallError, HelloRefusal}, raft::{AppliedState, NewerReplica, RaftNode, Replacement}};
+use lvs_model::{NodeId, state::ClusterState};
+use futures_util::future::join_all;
+use std::{
+    future::pending,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+use tokio::{
+    sync::{mpsc, watch},
+    task::spawn_blocking,
+    time::{Instant, sleep},
+};
+use tokio_util::sync::CancellationToken;
+
+/// The interval between comparisons. A state that is unchanged for this long is hashed.
+const TICK: Duration = Duration::from_secs(1);
+/// While the state keeps changing, its index is gossiped once in this many ticks.
+const BUSY_TICKS: u32 = 10;
+/// The interval at which a sole voter polls the other directors.
+const POLL: Duration = Duration::from_secs(3);
+/// The timeout of such a poll. A starting director without a leader takes no VIP before it ends.
+const POLL_DEADLINE: Duration = Duration::from_secs(1);
+
+/// The interval at which a starting director polls one that is ahead of it.
+const CATCH_UP_POLL: Duration = Duration::from_millis(100);
+
+/// The status of this node's replica, as input to the fan-out.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Replica {
+    /// The part that is published by gossip.
+    pub facts: ReplicaFacts,
+    /// True once the node may act on its replica: it has reached a leader or polled the other
+    /// directors.
+    pub checked: bool,
+    /// Other members report that this node was removed, although its replica does not show that.
+    pub removed: bool,
+}
+
+pub struct ReplicaWatch {
+    pub raft: RaftNode,
+    pub view: watch::Receiver<Arc<ClusterView>>,
+    pub replica: watch::Sender<Replica>,
+    /// Makes the worker stop Raft, install this log and exit.
+    pub replace: mpsc::Sender<Replacement>,
+}
+
+impl ReplicaWatch {
+    /// Runs until `shutdown`.
+    pub async fn run(self, shutdown: CancellationToken) {
+        // All arms are cancel-safe: nothing is written here.
+        let replacement = tokio::select! {
+            () = shutdown.cancelled() => return,
+            replacement = self.compare() => replacement,
+            replacement = self.poll_directors() => replacement,
+        };
+        // Fails only if the worker is ending anyway.
+        let _ = self.replace.try_send(replacement);
+        shutdown.cancelled().await;
+    }
+
+    fn update(&self, change: impl FnOnce(&mut Replica)) {
+        let mut replica = *self.replica.borrow();
+        change(&mut replica);
+        send_news(&self.replica, replica);
+    }
+
+    async fn compare(&self) -> Replacement {
+        let (mut standing, mut last_index, mut busy, mut hashed) = (Standing::default(), None, 0_u32, None);
+        loop {
+            sleep(TICK).await;
+            let applied = self.raft.applied().borrow().clone();
+            let (index, has_rested) = (applied.index(), last_index.replace(applied.index()) == Some(applied.index()));
+            busy = if has_rested { 0 } else { busy.wrapping_add(1) };
+            if has_rested && hashed.is_none_or(|(at, _)| at != index) {
+                let state = applied.clone();
+                hashed = spawn_blocking(move || state.hash()).await.ok().flatten().map(|hash| (index, hash));
+            }
+            let hash = hashed.filter(|(at, _)| *at == index).map(|(_, hash)| hash);
+            let (seen, source) = self.comparison(&applied, hash);
+            let judgement = standing.step(&seen, BootClock.now());
+            self.update(|Replica { facts, removed, .. }| {
+                if busy.is_multiple_of(BUSY_TICKS) {
+                    (facts.applied, facts.hash) = (index, hash);
+                }
+                (facts.behind, facts.differs) = (judgement.behind, judgement.differs);
+                // Rounded, so that not every commit causes gossip.
+                facts.slow_disk_ms = self.raft.slow_disk().and_then(|took| u64::try_from(took.as_millis() / 100 * 100).ok());
+                *removed |= self.raft.peers().removed().borrow().is_some();
+            });
+            if let Some(source) = source.filter(|_| judgement.resync) {
+                match self.resync(source, seen.conflict).await {
+                    Ok(Some(replacement)) => return replacement,
+                    Ok(None) => standing = Standing::default(),
+                    Err(why) => {
+                        tracing::warn!(why, "cannot fetch the leader's state");
+                        sleep(POLL).await;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Also returns the leader whose state this node would take.
+    fn comparison(&self, applied: &AppliedState, hash: Option<u64>) -> (Comparison, Option<NodeId>) {
+        let (me, raft, view) = (self.raft.id(), self.raft.view().borrow().clone(), self.view.borrow().clone());
+        let report = |id: NodeId| {
+            let heard = view.nodes.get(&applied.state.node_by_id(id)?.name).filter(|heard| heard.live && id != me)?;
+            Some(heard.facts.as_ref()?.replica).filter(|report| !report.differs)
+        };
+        let leader = raft.leader.filter(|_| raft.quorum);
+        let trusted = applied.state.directors().map(|node| node.id).chain(leader);
+        // A leader elected by a majority of several voters has every committed entry.
+        let is_authority = leader == Some(me) && raft.voters.len() > 1;
+        let furthest = trusted.filter(|_| !is_authority).filter_map(report).map(|report| report.applied).max().unwrap_or(0);
+        let conflict = self.raft.last_conflict().filter(|(_, at)| BootClock.now().saturating_since(*at) < POLL).map(|(id, _)| id);
+        let seen = Comparison {
+            applied: applied.index(),
+            hash,
+            furthest,
+            leader: leader.and_then(report),
+            conflict: conflict.is_some(),
+        };
+        (seen, conflict.or(leader))
+    }
+
+    /// Fetches the leader's state. Returns `None` if the leader's report was merely late.
+    async fn resync(&self, leader: NodeId, conflict: bool) -> Result<Option<Replacement>, String> {
+        let addr = self.raft.directory().address_of(leader).ok_or("address unknown")?;
+        let own = self.raft.applied().borrow().clone();
+        let theirs = self.raft.fetch_state(leader, addr).await?;
+        if !conflict && (theirs.index > own.index() || (theirs.index == own.index() && theirs.state == *own.state)) {
+            return Ok(None);
+        }
+        let (own_revision, revision) = (own.state.revision, theirs.state.revision);
+        tracing::warn!(%leader, own_revision, revision, "this node's state differs from the leader's: replacing it");
+        Ok(Some(theirs.replacement))
+    }
+
+    /// A sole voter has no majority to reveal lost entries, so it polls the other directors.
+    async fn poll_directors(&self) -> Replacement {
+        let (me, mut view) = (self.raft.id(), self.raft.view());
+        // The state at which this node began to accept changes.
+        let mut baseline: Option<Arc<ClusterState>> = None;
+        // Here and below, a Raft failure is reported elsewhere.
+        let _ = view.wait_for(|view| view.loaded).await;
+        if !view.borrow().voters.iter().eq([&me]) {
+            let knows_of_recovery = AtomicBool::new(false);
+            let has_current_leader = async {
+                let _ = view.wait_for(|view| view.quorum).await;
+                // Lost voters can elect a leader of their own before the recovered one reaches them.
+                if knows_of_recovery.load(Relaxed) {
+                    pending::<()>().await;
+                }
+            };
+            // Both arms are cancel-safe: by then a leader is updating this node.
+            tokio::select! {
+                () = self.wait_while_outdated(&knows_of_recovery) => {}
+                () = has_current_leader => {}
+            }
+        }
+        loop {
+            if !view.borrow().voters.iter().eq([&me]) {
+                self.update(|replica| replica.checked = true);
+                baseline = None;
+                let _ = view.wait_for(|view| view.voters.iter().eq([&me])).await;
+            }
+            let state = self.raft.state().borrow().clone();
+            let newer = self.newest_replica(&state).await.filter(|newer| newer.is_recovered || newer.revision >= state.revision);
+            // Changes made since this start take precedence, even if a lost entry had the same id.
+            let is_unchanged = baseline.as_ref().is_none_or(|then| has_same_settings(then, &state));
+            if let Some(newer) = newer.filter(|newer| newer.is_recovered || is_unchanged) {
+                match self.raft.fetch_state(newer.id, newer.addr).await {
+                    Ok(theirs) => {
+                        let (own_revision, revision) = (state.revision, theirs.state.revision);
+                        tracing::warn!(director = %newer.id, own_revision, revision, "this voter has lost committed entries: restoring another director's state");
+                        return theirs.replacement;
+                    }
+                    Err(why) => tracing::warn!(director = %newer.id, why, "cannot fetch a newer state"),
+                }
+            }
+            if view.borrow().quorum {
+                baseline.get_or_insert(state);
+            }
+            self.update(|replica| replica.checked = true);
+            sleep(POLL).await;
+        }
+    }
+
+    /// Keeps a starting director from taking a VIP while another one is ahead. Lost voters that come
+    /// back together after a recovery would otherwise grant each other a lease at once.
+    async fn wait_while_outdated(&self, knows_of_recovery: &AtomicBool) {
+        let until = Instant::now() + POLL;
+        loop {
+            let state = self.raft.state().borrow().clone();
+            let newer = if state.is_director(self.raft.name()) { self.newest_replica(&state).await } else { None };
+            knows_of_recovery.fetch_or(newer.as_ref().is_some_and(|newer| newer.is_recovered), Relaxed);
+            // Without a leader the lag may persist; the periodic comparison then takes over.
+            if newer.is_none_or(|newer| !newer.is_recovered && Instant::now() >= until) {
+                return;
+            }
+            sleep(CATCH_UP_POLL).await;
+        }
+    }
+
+    /// Only directors are trusted: they have the CA key and could take over the cluster anyway.
+    async fn newest_replica(&self, state: &ClusterState) -> Option<NewerReplica> {
+        let (me, directory) = (self.raft.id(), self.raft.directory());
+        let known = state.directors().filter(|node| node.id != me);
+        let known = known.map(|node| (Some(node.id), directory.address_of(node.id).unwrap_or(node.addr)));
+        // A director that joined after the restored image was taken is known only by its calls.
+        let unknown = directory.unknown_callers(me).into_iter().map(|addr| (None, addr));
+        let calls = known.chain(unknown).map(|(id, addr)| async move {
+            let answer = self.raft.newer_replica_at(id, addr, POLL_DEADLINE).await;
+            if id.is_some() && matches!(answer, Err(CallError::Refused { refusal: HelloRefusal::Removed { .. }, .. })) {
+                self.update(|replica| replica.removed = true);
+            }
+            answer.ok().flatten()
+        });
+        join_all(calls).await.into_iter().flatten().max_by_key(|newer| (newer.is_recovered, newer.revision))
+    }
+}
+
+fn has_same_settings(then: &ClusterState, now: &ClusterState) -> bool {
+    then.revision == now.revision && then.maintenance == now.maintenance && then.nodes_in_maintenance == now.nodes_in_maintenance
+}

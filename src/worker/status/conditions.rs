@@ -1,0 +1,103 @@
+//! Collects a status's conditions, dates them, and derives `problems` and `notes` from them.
+
+mod cluster;
+pub mod node;
+pub mod note;
+mod service;
+mod vip;
+
+pub(super) use service::PoolProblems;
+
+use super::{StatusInput, maintenance, majority, noted, relocation, upgrade, vip_probe};
+use lvs_api::status::{Health, Status};
+use lvs_base::clock::unix_ms;
+use lvs_model::{Condition, ConditionKey, Problem, Severity, state::ClusterState};
+use crate::neighbours::disagreement::disagreements;
+use lvs_cluster::raft::RaftView;
+use note::Note;
+use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
+
+/// The start times of the conditions that a node has seen, in Unix milliseconds.
+pub type StartTimes = BTreeMap<ConditionKey, u64>;
+
+/// The longest [`Problem::grace`].
+pub const LONGEST_GRACE: Duration = Duration::from_secs(5);
+
+/// Fills in `conditions`, `health`, `problems` and `notes`.
+pub(super) fn add_to(status: &mut Status, sources: &StatusInput<'_>, pools: PoolProblems) {
+    (status.conditions, status.problems) = (Vec::new(), Vec::new());
+    let (nodes, vips) = (node::problems(sources, status), vip::problems(sources, &status.vips));
+    let rules = vip::rule_problems(sources, &status.vips);
+    let misplaced: Vec<Note> = status.vips.iter().filter_map(|vip| relocation::note(sources, vip)).collect();
+    let mut list = List { sources, status: &mut *status };
+    list.derived(cluster::problems(sources));
+    list.derived(nodes);
+    list.derived(node::own_problems(sources));
+    list.derived(sources.interfaces.iter().cloned());
+    list.derived(vips);
+    list.derived(rules);
+    list.derived(disagreements(sources.state, sources.view));
+    let (services, servers) = pools.finish(sources.state);
+    list.derived(services);
+    list.derived(vip_probe::problems(sources.state, sources.view));
+    list.derived(noted::problems(sources));
+    list.derived(notes(sources.state, sources.raft));
+    list.derived(misplaced);
+    list.derived(upgrade::note(sources.state, sources.view));
+    list.posted();
+    // `problems` has never listed single servers, and monitoring that pages on it must not start to.
+    let listed = list.status.problems.len();
+    list.derived(servers);
+    status.problems.truncate(listed);
+    status.conditions.sort_by_key(|condition| Reverse(condition.severity));
+    status.health = Health::of(&status.conditions);
+}
+
+/// The notes that `plan` and `apply` repeat.
+pub fn notes(state: &ClusterState, raft: &RaftView) -> Vec<Note> {
+    let maintained = maintenance::note_of_nodes(state).into_iter().chain(maintenance::note(state));
+    majority::note(state, &raft.voters).into_iter().chain(maintained).collect()
+}
+
+/// The start times to pass to the next status.
+pub fn start_times(conditions: &[Condition]) -> StartTimes {
+    conditions.iter().map(|condition| (condition.key(), condition.since_unix_ms)).collect()
+}
+
+struct List<'a, 'b> {
+    sources: &'a StatusInput<'b>,
+    status: &'a mut Status,
+}
+
+impl List<'_, '_> {
+    /// Adds problems that this node derives from the replicated state and from gossip.
+    fn derived<P: Problem>(&mut self, problems: impl IntoIterator<Item = P>) {
+        let now = unix_ms(self.sources.unix_now);
+        for problem in problems {
+            let mut condition = Condition::new(&problem, self.sources.me, now);
+            if problem.since_unix_ms().is_none() {
+                condition.since_unix_ms = self.sources.start_times.get(&condition.key()).map_or(now, |since| now.min(*since));
+            }
+            self.status.add_line(&condition);
+            if Duration::from_millis(now.saturating_sub(condition.since_unix_ms)) < problem.grace() {
+                condition.severity = Severity::Info;
+            }
+            self.status.conditions.push(condition);
+        }
+    }
+
+    /// Adds the conditions that each reachable member has found on its own machine.
+    fn posted(&mut self) {
+        let StatusInput { me, state, view, posted, .. } = self.sources;
+        let members = view.others(me).filter(|(name, _)| state.nodes.contains_key(*name));
+        let remote = members.flat_map(|(name, node)| {
+            let located =
+                move |heard: &Condition| Condition { message: format!("on {name}: {}", heard.message), ..heard.clone() };
+            node.conditions.iter().map(located)
+        });
+        for condition in posted.iter().cloned().chain(remote) {
+            self.status.add_line(&condition);
+            self.status.conditions.push(condition);
+        }
+    }
+}

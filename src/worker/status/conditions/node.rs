@@ -1,0 +1,228 @@
+//! Problems of single members.
+
+use lvs_api::status::{NodeStatus, Status};
+use lvs_model::{NodeName, Problem, Roles, Severity, Subject, VipName};
+use crate::status::StatusInput;
+use std::time::Duration;
+
+/// A certificate lasts 30 days and is renewed after 20, so one that expires this soon is overdue.
+const ENDS_SOON: Duration = Duration::from_secs(5 * 86_400);
+
+/// A problem that every node can derive from gossip.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+enum MemberFault {
+    #[error("is unreachable")]
+    Unreachable,
+    #[error("gossips more health results than other nodes can accept")]
+    GossipOverflow,
+    #[error("is withdrawn")]
+    Withdrawn,
+    #[error("differs from the leader's, as after a disk restore")]
+    StateDiffers,
+    #[error("lags behind the other nodes (log entry {0})")]
+    StateBehind(u64),
+    #[error("is slow: a Raft log write takes {0} ms, which delays elections and changes")]
+    SlowDisk(u64),
+    #[error("expires in {0} h")]
+    CertificateEnds(u64),
+    #[error("has expired")]
+    CertificateEnded,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{}node {node} {fault}", fault.part())]
+struct MemberProblem {
+    node: NodeName,
+    fault: MemberFault,
+}
+
+impl MemberFault {
+    /// The part of the node that the message is about.
+    fn part(&self) -> &'static str {
+        match self {
+            Self::Unreachable | Self::GossipOverflow | Self::Withdrawn => "",
+            Self::StateDiffers | Self::StateBehind(_) => "the state of ",
+            Self::SlowDisk(_) => "the disk of ",
+            Self::CertificateEnds(_) | Self::CertificateEnded => "the certificate of ",
+        }
+    }
+}
+
+impl Problem for MemberProblem {
+    fn code(&self) -> &'static str {
+        match self.fault {
+            MemberFault::Unreachable => "node_unreachable",
+            MemberFault::GossipOverflow => "gossip_overflow",
+            MemberFault::Withdrawn => "node_withdrawn",
+            MemberFault::StateDiffers => "replica_differs",
+            MemberFault::StateBehind(_) => "replica_behind",
+            MemberFault::SlowDisk(_) => "slow_disk",
+            MemberFault::CertificateEnds(_) | MemberFault::CertificateEnded => "node_certificate_expiring",
+        }
+    }
+
+    fn severity(&self) -> Severity {
+        Severity::Warning
+    }
+
+    fn subject(&self) -> Subject {
+        Subject::Node(self.node.clone())
+    }
+
+    fn fix(&self) -> String {
+        match self.fault {
+            MemberFault::Unreachable => "check the machine, its agent and the network",
+            MemberFault::GossipOverflow => "reduce the number of checked servers",
+            MemberFault::Withdrawn => "`systemctl restart lvs-agent` there (or a reboot) puts it back in service",
+            MemberFault::StateDiffers => "it resynchronises automatically",
+            MemberFault::StateBehind(_) => "it catches up once the leader can reach it over TCP",
+            MemberFault::SlowDisk(_) => "move its `data_dir` to a faster disk",
+            MemberFault::CertificateEnds(_) | MemberFault::CertificateEnded => "see its log for the renewal error",
+        }
+        .to_owned()
+    }
+}
+
+/// A problem that only the node itself can see.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum LocalProblem {
+    #[error("agent.toml of {node} has the roles {configured}, but the cluster granted {granted}")]
+    RolesDiffer { node: NodeName, configured: Roles, granted: Roles, has_external_ca: bool },
+    #[error("{0}")]
+    Refused(String),
+    #[error("this node and the reachable members do not trust each other's certificates ({error})")]
+    Untrusted { node: NodeName, error: String, has_external_ca: bool },
+    #[error("node {node} has no interface {interface}, so it cannot serve VIP group {group}")]
+    InterfaceMissing { node: NodeName, interface: String, group: VipName },
+    #[error("`interface = \"{interface}\"` in agent.toml of {node} is ignored, because the VIP groups use several interfaces")]
+    InterfaceUnused { node: NodeName, interface: String, unmapped: Vec<String> },
+    #[error("{0}")]
+    RenewalFailed(String),
+    #[error("{receiver} {error}")]
+    MovesUndelivered { receiver: String, error: String },
+    #[error("{error}")]
+    KernelRefuses { error: String, affects_held_vip: bool },
+    #[error("the guard process runs version {guard}, but the worker runs {program}")]
+    OldGuard { guard: String, program: String },
+    #[error("withdrawn")]
+    Withdrawn,
+}
+
+impl Problem for LocalProblem {
+    fn code(&self) -> &'static str {
+        match self {
+            Self::RolesDiffer { .. } => "roles_differ",
+            Self::Refused(_) => "node_refused",
+            Self::Untrusted { .. } => "node_untrusted",
+            Self::InterfaceMissing { .. } => "interface_missing",
+            Self::InterfaceUnused { .. } => "interface_key_unused",
+            Self::RenewalFailed(_) => "certificate_renewal_failed",
+            Self::MovesUndelivered { .. } => "notification_failed",
+            Self::KernelRefuses { .. } => "kernel_not_programmed",
+            Self::OldGuard { .. } => "guard_outdated",
+            Self::Withdrawn => "node_withdrawn",
+        }
+    }
+
+    fn severity(&self) -> Severity {
+        match self {
+            Self::Refused(_) | Self::Untrusted { .. } | Self::KernelRefuses { affects_held_vip: true, .. } => Severity::Critical,
+            _ => Severity::Warning,
+        }
+    }
+
+    fn subject(&self) -> Subject {
+        Subject::ThisNode
+    }
+
+    fn fix(&self) -> String {
+        match self {
+            Self::RolesDiffer { has_external_ca: true, .. } => {
+                "issue a certificate with matching roles, then run `lvs-agent leave` and `lvs-agent join SEED` here".to_owned()
+            }
+            Self::RolesDiffer { node, configured, .. } => {
+                let roles: Vec<String> = configured.iter().map(|role| role.to_string()).collect();
+                format!(
+                    "change agent.toml, or run `lvs-agent node set-roles {node} --roles {}` on a director",
+                    roles.join(",")
+                )
+            }
+            Self::Refused(_) => "`lvs-agent node list` on a director shows the members".to_owned(),
+            Self::Untrusted { has_external_ca: true, .. } => {
+                "reissue its certificate or theirs; see [tls] in agent.toml".to_owned()
+            }
+            Self::Untrusted { node, .. } => format!(
+                "if the CA was replaced while {node} was offline, run `lvs-agent token create` on a director and `lvs-agent join SEED --token T` here, which keeps its data; if the cluster no longer exists, run `lvs-agent leave --force` here"
+            ),
+            Self::InterfaceMissing { .. } => {
+                "check `ip link`; if it has another name on that node, map it under [interfaces] in agent.toml".to_owned()
+            }
+            Self::InterfaceUnused { unmapped, .. } => {
+                format!("map {} to local names under [interfaces]", unmapped.join(" and "))
+            }
+            Self::RenewalFailed(_) | Self::KernelRefuses { .. } => "the agent retries; see `journalctl -u lvs-agent`".to_owned(),
+            Self::MovesUndelivered { .. } => "see [[notify]] in agent.toml of this node".to_owned(),
+            Self::OldGuard { .. } => "run `lvs-agent restart` here".to_owned(),
+            Self::Withdrawn => "`systemctl restart lvs-agent` (or a reboot) puts it back in service".to_owned(),
+        }
+    }
+}
+
+pub(super) fn problems(sources: &StatusInput<'_>, status: &Status) -> Vec<impl Problem + use<>> {
+    let of_node = |node: &NodeStatus| {
+        let name = node.name.clone();
+        faults(sources, node).into_iter().map(move |fault| MemberProblem { node: name.clone(), fault })
+    };
+    status.nodes.iter().flat_map(of_node).collect()
+}
+
+fn faults(sources: &StatusInput<'_>, node: &NodeStatus) -> Vec<MemberFault> {
+    let heard = sources.view.nodes.get(&node.name);
+    let mut faults = Vec::new();
+    faults.extend((!node.reachable).then_some(MemberFault::Unreachable));
+    faults.extend(heard.is_some_and(|heard| heard.is_overgrown).then_some(MemberFault::GossipOverflow));
+    // A withdrawn node reports that itself, even without a running member.
+    faults.extend((node.withdrawn && node.name != *sources.me).then_some(MemberFault::Withdrawn));
+    if let Some(replica) = heard.filter(|heard| heard.live).and_then(|heard| heard.facts.as_ref()).map(|facts| facts.replica) {
+        if replica.differs {
+            faults.push(MemberFault::StateDiffers);
+        } else if replica.behind {
+            faults.push(MemberFault::StateBehind(replica.applied));
+        }
+        faults.extend(replica.slow_disk_ms.map(MemberFault::SlowDisk));
+    }
+    let now = sources.unix_now.as_secs();
+    faults.extend(
+        node.certificate_expires_unix_s.filter(|ends| *ends < now + ENDS_SOON.as_secs()).map(|ends| {
+            if ends <= now { MemberFault::CertificateEnded } else { MemberFault::CertificateEnds((ends - now) / 3600) }
+        }),
+    );
+    faults
+}
+
+/// Problems with this node's own membership.
+pub(super) fn own_problems(sources: &StatusInput<'_>) -> Vec<LocalProblem> {
+    let StatusInput { me, state, raft, configured, .. } = *sources;
+    let granted = state.nodes.get(me).map(|node| &node.roles).filter(|granted| *granted != configured);
+    let roles = granted.map(|granted| LocalProblem::RolesDiffer {
+        node: me.clone(),
+        configured: configured.clone(),
+        granted: granted.clone(),
+        has_external_ca: state.security.is_foreign(),
+    });
+    // The CA was replaced while this node was offline, or another cluster has replaced its own. No
+    // member can report that to it, because neither side trusts the other.
+    let untrusted = raft.untrusted.clone().map(|error| LocalProblem::Untrusted {
+        node: me.clone(),
+        error,
+        has_external_ca: state.security.authorities.issuing.is_none() && !state.cluster_id.is_empty(),
+    });
+    roles.into_iter().chain(raft.refused.clone().map(LocalProblem::Refused).or(untrusted)).collect()
+}
+
+/// The last failure to program this node's kernel.
+pub fn kernel_problem(sources: &StatusInput<'_>) -> Option<LocalProblem> {
+    let affects_held_vip = sources.report.unprogrammed.keys().any(|vip| sources.view.holds(sources.me, vip));
+    sources.report.error.clone().map(|error| LocalProblem::KernelRefuses { error, affects_held_vip })
+}

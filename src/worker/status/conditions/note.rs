@@ -1,0 +1,68 @@
+//! Conditions that need no action.
+
+use lvs_model::{Level, NodeName, Problem, Severity, Subject, VipName};
+
+/// An informational condition.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum Note {
+    #[error(
+        "Raft quorum depends on real servers: {} of {voters} voters are real servers only ({}). If they fail, the configuration cannot change, no node can join, and VIPs enter fallback mode (or are released, with `on_quorum_loss = \"release\"`)",
+        servers.len(),
+        servers.join(", ")
+    )]
+    RealServersDecide { servers: Vec<String>, voters: usize, lacking: usize, idle: Vec<String> },
+    #[error("{} {} in maintenance and will not take VIPs", .0.join(", "), if .0.len() == 1 { "is" } else { "are" })]
+    NodesInMaintenance(Vec<String>),
+    #[error("{}{}", named.join(", "), if *more > 0 { format!(" and {more} more servers are out of service") } else { String::new() })]
+    ServersOutOfService { named: Vec<String>, more: usize },
+    #[error("VIP group {group} is on {holder}, but prefers {}", preferred.join(", "))]
+    VipNotOnPreferred { group: VipName, holder: NodeName, preferred: Vec<String> },
+    #[error("every node supports level {0}")]
+    UpgradeUnfinished(Level),
+}
+
+impl Problem for Note {
+    fn code(&self) -> &'static str {
+        match self {
+            Self::RealServersDecide { .. } => "voters_are_real_servers",
+            Self::NodesInMaintenance(_) => "node_in_maintenance",
+            Self::ServersOutOfService { .. } => "server_out_of_service",
+            Self::VipNotOnPreferred { .. } => "vip_not_on_preferred",
+            Self::UpgradeUnfinished(_) => "upgrade_unfinished",
+        }
+    }
+
+    fn severity(&self) -> Severity {
+        Severity::Info
+    }
+
+    fn subject(&self) -> Subject {
+        match self {
+            Self::VipNotOnPreferred { group, .. } => Subject::Vip(group.clone()),
+            _ => Subject::Cluster,
+        }
+    }
+
+    fn fix(&self) -> String {
+        match self {
+            Self::RealServersDecide { lacking: 0, idle, .. } => {
+                format!("{} could vote instead; `lvs-agent node list` shows why not", idle.join(", "))
+            }
+            Self::RealServersDecide { lacking: 1, .. } => {
+                "add one more director or witness".to_owned()
+            }
+            Self::RealServersDecide { lacking, .. } => {
+                format!("add {lacking} more directors or witnesses")
+            }
+            Self::NodesInMaintenance(_) => "end it with `lvs-agent maintenance off NODE`".to_owned(),
+            Self::ServersOutOfService { .. } => "restore with `lvs-agent enable SERVER`".to_owned(),
+            Self::VipNotOnPreferred { group, .. } => format!("see `lvs-agent explain {group}`"),
+            Self::UpgradeUnfinished(_) => "`lvs-agent upgrade finish` enables its features and prevents a downgrade".to_owned(),
+        }
+    }
+
+    fn is_advice(&self) -> bool {
+        matches!(self, Self::RealServersDecide { .. })
+    }
+}

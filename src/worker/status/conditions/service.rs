@@ -1,0 +1,182 @@
+//! Problems of services and their servers, derived from the decisions on each pool.
+
+use super::LONGEST_GRACE;
+use lvs_model::{Problem, ServerName, Service, ServiceName, Severity, Subject, state::{ClusterState, Target, Verdict, listed}, verdict::{Ballot, Finding, current_down_reason}};
+use lvs_dataplane::reconcile::{Decision, OutReason, Presence};
+use crate::status::StatusInput;
+use std::time::Duration;
+
+/// Each kind of problem names at most this many services or servers, and counts the rest.
+const NAMED: usize = 20;
+
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub(in crate::status) enum ServiceProblem {
+    #[error("service {service} has no healthy server{outcome}")]
+    NoHealthyServer { service: ServiceName, outcome: Outcome },
+    #[error("service {0} has no server in rotation: waiting for the first health check results")]
+    Starting(ServiceName),
+    #[error("service {service}: `floor` keeps {} in rotation although down, so some clients fail", names(servers))]
+    DeadServersKept { service: ServiceName, servers: Vec<ServerName> },
+    #[error("service {service}: {shortfall}")]
+    BelowQuorum { service: ServiceName, shortfall: String },
+    #[error("{0} more services have no healthy server")]
+    MoreServicesDown(usize),
+    #[error("{0} more services are below their `quorum`")]
+    MoreBelowQuorum(usize),
+    #[error("server {target} is down ({votes})")]
+    ServerDown { target: Target, votes: String, since_unix_ms: u64 },
+    #[error("{0} more servers are down")]
+    MoreServersDown(usize),
+}
+
+/// The effect on clients of a service without a healthy server.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub(in crate::status) enum Outcome {
+    #[error(", and none in rotation")]
+    EmptyPool,
+    #[error("; `floor` keeps a failed one in rotation")]
+    DeadServer,
+    #[error("; the sorry server is active")]
+    SorryServer,
+}
+
+fn names(servers: &[ServerName]) -> String {
+    listed(&servers.iter().map(ServerName::as_str).collect::<Vec<_>>())
+}
+
+impl Problem for ServiceProblem {
+    fn code(&self) -> &'static str {
+        match self {
+            Self::NoHealthyServer { .. } | Self::MoreServicesDown(_) => "service_down",
+            Self::Starting(_) => "service_starting",
+            Self::DeadServersKept { .. } => "dead_server_in_pool",
+            Self::BelowQuorum { .. } | Self::MoreBelowQuorum(_) => "service_below_quorum",
+            Self::ServerDown { .. } | Self::MoreServersDown(_) => "server_down",
+        }
+    }
+
+    fn severity(&self) -> Severity {
+        match self {
+            Self::NoHealthyServer { .. } | Self::MoreServicesDown(_) | Self::Starting(_) | Self::DeadServersKept { .. } => {
+                Severity::Critical
+            }
+            Self::BelowQuorum { .. } | Self::MoreBelowQuorum(_) | Self::ServerDown { .. } | Self::MoreServersDown(_) => {
+                Severity::Warning
+            }
+        }
+    }
+
+    fn subject(&self) -> Subject {
+        match self {
+            Self::NoHealthyServer { service, .. }
+            | Self::Starting(service)
+            | Self::DeadServersKept { service, .. }
+            | Self::BelowQuorum { service, .. } => Subject::Service(service.clone()),
+            Self::ServerDown { target, .. } => Subject::Server(target.service.clone(), target.server.clone()),
+            Self::MoreServicesDown(_) | Self::MoreBelowQuorum(_) | Self::MoreServersDown(_) => Subject::Cluster,
+        }
+    }
+
+    fn fix(&self) -> String {
+        match (self, self.subject()) {
+            (Self::DeadServersKept { .. }, _) => "repair or disable them, or lower `floor`".to_owned(),
+            (_, Subject::Server(service, server)) => format!("see `lvs-agent explain {service}/{server}`"),
+            (_, Subject::Service(service)) => format!("see `lvs-agent status --service {service}`"),
+            _ => "see `lvs-agent status`".to_owned(),
+        }
+    }
+
+    fn since_unix_ms(&self) -> Option<u64> {
+        match self {
+            Self::ServerDown { since_unix_ms, .. } => Some(*since_unix_ms).filter(|since| *since > 0),
+            _ => None,
+        }
+    }
+
+    fn grace(&self) -> Duration {
+        if matches!(self, Self::Starting(_)) { LONGEST_GRACE } else { Duration::ZERO }
+    }
+}
+
+/// Collects the problems of all pools.
+#[derive(Debug, Default)]
+pub(in crate::status) struct PoolProblems {
+    services: Vec<ServiceProblem>,
+    more_services: usize,
+    servers: Vec<ServiceProblem>,
+    more_servers: usize,
+}
+
+impl PoolProblems {
+    /// Evaluates one service from the decisions of the director that forwards it.
+    pub(in crate::status) fn add<'a>(
+        &mut self,
+        sources: &StatusInput<'_>,
+        service: &Service,
+        decisions: &[Decision],
+        ballots: impl Fn(&Target) -> Vec<Ballot<'a>>,
+    ) {
+        // The requested service is always named, never only counted.
+        let is_asked_for = sources.service == Some(&service.name);
+        if let Some(problem) = pool_problem(sources, service, decisions) {
+            if is_asked_for || self.services.len() < NAMED {
+                self.services.push(problem);
+            } else {
+                // A count has no grace period, so it leaves out services that are starting.
+                self.more_services += usize::from(matches!(problem, ServiceProblem::NoHealthyServer { .. }));
+            }
+        }
+        let limit = if is_asked_for { self.servers.len() + NAMED } else { NAMED };
+        for Decision { target, .. } in decisions {
+            let Some((Verdict::Down, reason)) = sources.state.verdicts.get(target) else { continue };
+            // An administrator has taken it out of service, probably in order to stop it.
+            if sources.state.maintenance.get(target).is_some_and(|set| set.halt.is_some()) {
+                continue;
+            }
+            if self.servers.len() < limit {
+                let (target, votes) = (target.clone(), current_down_reason(reason, &ballots(target)));
+                self.servers.push(ServiceProblem::ServerDown { target, votes, since_unix_ms: reason.since_unix_ms });
+            } else {
+                self.more_servers += 1;
+            }
+        }
+    }
+
+    /// The problems of services, and those of single servers.
+    pub(super) fn finish(mut self, state: &ClusterState) -> (Vec<ServiceProblem>, Vec<ServiceProblem>) {
+        self.services.extend((self.more_services > 0).then_some(ServiceProblem::MoreServicesDown(self.more_services)));
+        let short = state.without_quorum.iter().filter_map(|name| state.rules.services.get(name)).take(NAMED);
+        self.services.extend(short.filter_map(|service| {
+            Some(ServiceProblem::BelowQuorum { service: service.name.clone(), shortfall: state.quorum_text(service)? })
+        }));
+        let more = state.without_quorum.len().saturating_sub(NAMED);
+        self.services.extend((more > 0).then_some(ServiceProblem::MoreBelowQuorum(more)));
+        self.servers.extend((self.more_servers > 0).then_some(ServiceProblem::MoreServersDown(self.more_servers)));
+        (self.services, self.servers)
+    }
+}
+
+fn pool_problem(sources: &StatusInput<'_>, service: &Service, decisions: &[Decision]) -> Option<ServiceProblem> {
+    let is_dead = |decision: &&Decision| {
+        let is_down = matches!(sources.state.verdicts.get(&decision.target), Some((Verdict::Down, _)));
+        let is_unreachable = || sources.own.get(&decision.target).is_some_and(|own| own.seen == Finding::Down);
+        matches!(decision.presence, Presence::Spared { .. }) && (is_down || is_unreachable())
+    };
+    let takes_new = decisions.iter().filter(|decision| decision.presence.weight().is_some_and(|weight| weight.0 > 0));
+    let (dead, healthy): (Vec<&Decision>, Vec<&Decision>) = takes_new.partition(is_dead);
+    let is_waiting =
+        |decision: &Decision| matches!(decision.presence, Presence::Out(OutReason::NotJudged | OutReason::NoWord(_)));
+    let name = service.name.clone();
+    let outcome = match (healthy.is_empty(), dead.is_empty()) {
+        (false, true) => return None,
+        (false, false) => {
+            let servers = dead.iter().map(|decision| decision.target.server.clone()).collect();
+            return Some(ServiceProblem::DeadServersKept { service: name, servers });
+        }
+        (true, false) => Outcome::DeadServer,
+        (true, true) if decisions.iter().any(is_waiting) => return Some(ServiceProblem::Starting(name)),
+        (true, true) if service.when_down.sorry_server.is_some() => Outcome::SorryServer,
+        (true, true) => Outcome::EmptyPool,
+    };
+    Some(ServiceProblem::NoHealthyServer { service: name, outcome })
+}

@@ -1,0 +1,160 @@
+//! Problems of VIP groups: their holders, and the real servers that need their addresses.
+
+use lvs_api::status::{LessFitDirector, MissingVip, VipMode, VipStatus};
+use lvs_model::{NodeName, Problem, Severity, Subject, VipName, state::Warning};
+use crate::status::{StatusInput, warnings::warnings};
+use std::time::Duration;
+
+/// Covers a failover or an `apply`, during which the nodes' reports disagree for a moment.
+const GRACE: Duration = Duration::from_secs(3);
+
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub(super) enum VipProblem {
+    #[error("VIP group {group} has no active director: {why}")]
+    Unheld { group: VipName, why: String },
+    #[error("VIP group {group} has been active on {holder} in fallback mode (without quorum) for {seconds} s")]
+    Fallback { group: VipName, holder: NodeName, seconds: u64 },
+    #[error("VIP group {group} is active on more than one node: {}", names(holders))]
+    SeveralHolders { group: VipName, holders: Vec<NodeName> },
+    #[error("VIP group {group} is not configured on real server {}: {}", missing.node, missing.why)]
+    NotInPlace { group: VipName, missing: MissingVip },
+    #[error("{} is degraded for VIP group {group} (fitness {} of 1000): {}", director.node, director.fitness, director.why)]
+    LessFit { group: VipName, director: LessFitDirector },
+}
+
+fn names(nodes: &[NodeName]) -> String {
+    nodes.iter().map(NodeName::as_str).collect::<Vec<_>>().join(", ")
+}
+
+impl VipProblem {
+    fn group(&self) -> &VipName {
+        let (Self::Unheld { group, .. }
+        | Self::Fallback { group, .. }
+        | Self::SeveralHolders { group, .. }
+        | Self::NotInPlace { group, .. }
+        | Self::LessFit { group, .. }) = self;
+        group
+    }
+}
+
+impl Problem for VipProblem {
+    fn code(&self) -> &'static str {
+        match self {
+            Self::Unheld { .. } => "vip_unheld",
+            Self::Fallback { .. } => "vip_fallback",
+            Self::SeveralHolders { .. } => "vip_several_holders",
+            Self::NotInPlace { .. } => "vip_not_in_place",
+            Self::LessFit { .. } => "director_less_fit",
+        }
+    }
+
+    fn severity(&self) -> Severity {
+        match self {
+            Self::Unheld { .. } | Self::SeveralHolders { .. } => Severity::Critical,
+            Self::Fallback { .. } | Self::NotInPlace { .. } | Self::LessFit { .. } => Severity::Warning,
+        }
+    }
+
+    fn subject(&self) -> Subject {
+        Subject::Vip(self.group().clone())
+    }
+
+    fn fix(&self) -> String {
+        match self {
+            Self::Unheld { .. } | Self::LessFit { .. } => format!("see `lvs-agent explain {}`", self.group()),
+            Self::Fallback { .. } => "restore a majority of the voters".to_owned(),
+            Self::SeveralHolders { .. } => "check that these directors can reach each other".to_owned(),
+            Self::NotInPlace { missing, .. } => format!("run `lvs-agent verify --node {}`", missing.node),
+        }
+    }
+
+    fn node(&self) -> Option<NodeName> {
+        match self {
+            Self::Unheld { .. } | Self::SeveralHolders { .. } => None,
+            Self::Fallback { holder, .. } => Some(holder.clone()),
+            Self::NotInPlace { missing, .. } => Some(missing.node.clone()),
+            Self::LessFit { director, .. } => Some(director.node.clone()),
+        }
+    }
+
+    fn grace(&self) -> Duration {
+        match self {
+            Self::Unheld { .. } | Self::SeveralHolders { .. } | Self::NotInPlace { .. } => GRACE,
+            Self::Fallback { .. } | Self::LessFit { .. } => Duration::ZERO,
+        }
+    }
+}
+
+pub(super) fn problems(sources: &StatusInput<'_>, vips: &[VipStatus]) -> Vec<VipProblem> {
+    let is_withdrawn = |node: &NodeName| {
+        sources.view.nodes.get(node).and_then(|heard| heard.facts.as_ref()).is_some_and(|facts| facts.withdrawn)
+    };
+    let mut problems = Vec::new();
+    for vip in vips {
+        let group = || vip.name.clone();
+        problems.extend(match vip.holders.as_slice() {
+            // Without a reason, a VRRP router outside the cluster has the group.
+            [] => vip.why_unheld.clone().map(|why| VipProblem::Unheld { group: group(), why }),
+            [holder] if vip.mode == VipMode::Fallback => {
+                Some(VipProblem::Fallback { group: group(), holder: holder.clone(), seconds: vip.held_ms.unwrap_or(0) / 1000 })
+            }
+            [_] => None,
+            [_, ..] => Some(VipProblem::SeveralHolders { group: group(), holders: vip.holders.clone() }),
+        });
+        let missing = vip.missing.iter().filter(|missing| !is_withdrawn(&missing.node));
+        problems.extend(missing.map(|missing| VipProblem::NotInPlace { group: group(), missing: missing.clone() }));
+        problems.extend(vip.less_fit.iter().map(|director| VipProblem::LessFit { group: group(), director: director.clone() }));
+    }
+    problems
+}
+
+/// A warning of `plan` that also applies to the current configuration.
+#[derive(Debug, thiserror::Error)]
+#[error("{}", warning.fault())]
+pub(super) struct RuleProblem {
+    code: &'static str,
+    subject: Subject,
+    warning: Warning,
+}
+
+impl Problem for RuleProblem {
+    fn code(&self) -> &'static str {
+        self.code
+    }
+
+    fn severity(&self) -> Severity {
+        Severity::Warning
+    }
+
+    fn subject(&self) -> Subject {
+        self.subject.clone()
+    }
+
+    fn fix(&self) -> String {
+        self.warning.fix().unwrap_or_else(|| "see `lvs-agent plan`".to_owned())
+    }
+}
+
+pub(super) fn rule_problems(sources: &StatusInput<'_>, vips: &[VipStatus]) -> Vec<RuleProblem> {
+    let is_held = |name: &VipName| vips.iter().any(|vip| vip.name == *name && vip.holder.is_some());
+    let problem = |warning: Warning| {
+        let (code, subject) = match &warning {
+            // This node reports its own missing interface, and `vip_unheld` names every director's.
+            Warning::NoDirectorHasInterface { vip, directors, .. }
+            | Warning::SomeDirectorsLackInterface { vip, directors, .. }
+                if is_held(vip) && directors.iter().any(|lacks| lacks.node != *sources.me) =>
+            {
+                ("interface_missing", Subject::Vip(vip.clone()))
+            }
+            Warning::VipIsAHostsAddress { vip, .. } => ("vip_is_host_address", Subject::Vip(vip.clone())),
+            Warning::NodesLackModule { service, .. } => ("kernel_module_missing", Subject::Service(service.clone())),
+            Warning::DirectorsLackSysctl { .. } => ("ipvs_sysctl_missing", Subject::Cluster),
+            Warning::DirectorsLackSyncInterface { .. } => ("sync_interface_missing", Subject::Cluster),
+            // The rest may be intended, such as a director that is still to join, or shows up as
+            // another condition or in the votes.
+            _ => return None,
+        };
+        Some(RuleProblem { code, subject, warning })
+    };
+    warnings(&sources.state.rules, sources.state, sources.view).into_iter().filter_map(problem).collect()
+}

@@ -1,0 +1,127 @@
+//! Warnings and notes about drained, disabled and reweighted servers.
+
+use super::conditions::note::Note;
+use lvs_model::{Halt, Scheduler, ServerName, Service, ServiceName, state::{ClusterState, Command, RuleSet, Target, Verdict}};
+use lvs_dataplane::reconcile::{Decisions, OutReason, Presence, takes_new};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Maximum servers named in one note.
+const NAMED: usize = 8;
+
+/// Warnings about the impact on clients of a change to the `changed` servers, one line each.
+/// `decisions` are this director's current ones.
+pub fn consequences(state: &ClusterState, decisions: &Decisions, changed: &[Target]) -> Vec<String> {
+    let services: BTreeSet<&ServiceName> =
+        changed.iter().filter(|target| !takes(state, target, None)).map(|target| &target.service).collect();
+    let mut lines = Vec::new();
+    for service in services.into_iter().filter_map(|name| state.rules.services.get(name)) {
+        let name = &service.name;
+        let known: BTreeMap<&Target, &Presence> =
+            decisions.of(name).iter().map(|decision| (&decision.target, &decision.presence)).collect();
+        let target = |server: &ServerName| Target { service: service.name.clone(), server: server.clone() };
+        if !service.servers.keys().map(target).any(|target| takes(state, &target, known.get(&target).copied())) {
+            lines.push(match &service.when_down.sorry_server {
+                Some(sorry) => {
+                    format!("service {name}: no server accepts new connections now; the sorry server {} is active", sorry.address)
+                }
+                None => format!(
+                    "service {name}: no server accepts new connections now, and there is no sorry server: new clients will fail"
+                ),
+            });
+        } else if let Some(instead) =
+            refuses_some(service).filter(|_| changed.iter().any(|target| is_quiesced(state, target, service)))
+        {
+            lines.push(format!(
+                "service {name}: the {} scheduler still sends some clients to a server of weight 0, and they fail: {instead}",
+                service.scheduler
+            ));
+        }
+    }
+    lines
+}
+
+/// Returns true if the server gets new connections, as far as this director knows.
+fn takes(state: &ClusterState, target: &Target, presence: Option<&Presence>) -> bool {
+    let server = state.rules.server(target).map(|(_, server)| server);
+    let is_up = || !matches!(state.verdicts.get(target), Some((Verdict::Down, _)));
+    server.is_some_and(|server| takes_new(state, target, server))
+        && match presence {
+            Some(Presence::In { .. } | Presence::Kept { .. } | Presence::Spared { .. }) => true,
+            // The server was disabled until now, or another director forwards to it.
+            None | Some(Presence::Out(OutReason::NotHolder | OutReason::Disabled)) => is_up(),
+            Some(Presence::Out(_)) => false,
+        }
+}
+
+fn is_quiesced(state: &ClusterState, target: &Target, service: &Service) -> bool {
+    let is_disabled = state.maintenance.get(target).and_then(|said| said.halt).is_some_and(|halt| halt.value == Halt::Disabled);
+    target.service == service.name && !is_disabled && !takes(state, target, None)
+}
+
+/// Returns advice if the scheduler sends clients to servers of weight 0.
+fn refuses_some(service: &Service) -> Option<String> {
+    let instead = match &service.scheduler {
+        hashing @ (Scheduler::Sh | Scheduler::Mh) => format!("set the {hashing}-fallback flag, or disable the server"),
+        _ => "disable the server".to_owned(),
+    };
+    service.scheduler.refuses_for_weight_0(service.scheduler_flags).then_some(instead)
+}
+
+/// The note on nodes in maintenance.
+pub(super) fn note_of_nodes(state: &ClusterState) -> Option<Note> {
+    let names: Vec<String> = state.nodes_in_maintenance.keys().map(ToString::to_string).collect();
+    (!names.is_empty()).then_some(Note::NodesInMaintenance(names))
+}
+
+/// The note on drained and disabled servers.
+pub(super) fn note(state: &ClusterState) -> Option<Note> {
+    let halted: Vec<String> = state
+        .maintenance
+        .iter()
+        .filter_map(|(target, said)| said.halt.map(|halt| format!("{target} is {}", halt.value)))
+        .collect();
+    let more = halted.len().saturating_sub(NAMED);
+    (!halted.is_empty()).then(|| Note::ServersOutOfService { named: halted[..halted.len() - more].to_vec(), more })
+}
+
+/// Notes for `plan` and `apply`: the overrides that hide a weight which `rules` change, and those that
+/// a renamed or returning server keeps.
+pub fn override_notes(state: &ClusterState, rules: &RuleSet, unix_s: u64) -> Vec<String> {
+    let mut after = state.clone();
+    let has_overrides = !state.maintenance.is_empty() || !state.removed_servers.is_empty();
+    if !has_overrides || after.apply_at(&Command::Apply { base_revision: None, rules: rules.clone().into() }, unix_s).is_err() {
+        return Vec::new();
+    }
+    let mut notes = Vec::new();
+    for (target, set) in after.maintenance.iter() {
+        let Some((_, server)) = rules.server(target) else { continue };
+        let is_carried = state.maintenance.get(target) != Some(set);
+        if let Some(halt) = set.halt.filter(|_| is_carried && after.drained_by_node(target).is_none()) {
+            notes.push(format!("server {target} stays {}: `lvs-agent enable {target}` restores it", halt.value));
+        }
+        let is_changed = is_carried || state.rules.server(target).is_none_or(|(_, former)| former.weight != server.weight);
+        if let Some(weight) = set.weight.filter(|weight| is_changed && weight.value != server.weight) {
+            notes.push(format!(
+                "server {target}: the weight override {} hides the configured weight {}: `lvs-agent weight {target} --reset` removes it",
+                weight.value.0, server.weight.0
+            ));
+        }
+    }
+    let more = notes.split_off(notes.len().min(NAMED)).len();
+    notes.extend((more > 0).then(|| format!("{more} more overrides stay in force: see `lvs-agent status`")));
+    notes
+}
+
+/// All runtime overrides of the configuration, one line each.
+pub fn overrides(state: &ClusterState) -> Vec<String> {
+    let nodes = state.nodes_in_maintenance.keys().map(|name| format!("node {name} is in maintenance"));
+    let servers = state.maintenance.iter().flat_map(|(target, set)| {
+        let halt = set.halt.map(|halt| match halt.value {
+            Halt::Drained => format!("server {target} is drained"),
+            Halt::Disabled => format!("server {target} is disabled"),
+        });
+        halt.into_iter()
+            .chain(set.weight.map(|weight| format!("server {target} has a weight override of {}", weight.value.0)))
+    });
+    nodes.chain(servers).collect()
+}

@@ -1,0 +1,186 @@
+//! Builds the response to `GET /v1/status` from the worker's state, without I/O.
+
+pub mod conditions;
+mod less_fit;
+pub mod maintenance;
+mod majority;
+mod noted;
+pub mod relocation;
+mod security;
+mod services;
+pub mod switchover;
+mod unheld;
+pub mod upgrade;
+mod vip_probe;
+mod vrrp;
+pub mod warnings;
+
+use lvs_api::status::{ClusterStatus, MissingVip, NodeStatus, Status, VipMode, VipStatus};
+use lvs_base::clock::unix_ms;
+use lvs_cluster::{gossip::ClusterView, raft::RaftView};
+use lvs_model::{Condition, Holding, NodeId, NodeName, Roles, ServiceName, VipGroup, state::{ClusterState, Target}, verdict::Observation};
+use lvs_dataplane::reconcile::ReconcileReport;
+use std::{collections::BTreeMap, time::Duration};
+
+/// Everything from which a status is built.
+pub struct StatusInput<'a> {
+    pub me: &'a NodeName,
+    pub state: &'a ClusterState,
+    pub view: &'a ClusterView,
+    pub raft: &'a RaftView,
+    pub report: &'a ReconcileReport,
+    /// This node's health check results.
+    pub own: &'a BTreeMap<Target, Observation>,
+    /// The reason why each member is or is not a Raft voter.
+    pub voters_why: &'a BTreeMap<NodeName, String>,
+    /// The roles in this node's agent.toml.
+    pub configured: &'a Roles,
+    /// Mismatches between the cluster configuration and this node's agent.toml or interfaces.
+    pub interfaces: &'a [conditions::node::LocalProblem],
+    /// The conditions that this node's tasks have posted.
+    pub posted: &'a [Condition],
+    /// The start times of the conditions in the last status.
+    pub start_times: &'a conditions::StartTimes,
+    pub unix_now: Duration,
+    /// Limits the status to this service.
+    pub service: Option<&'a ServiceName>,
+}
+
+/// The status of a member.
+pub fn status(sources: &StatusInput<'_>) -> Status {
+    with_services(sources, services::list(sources, services::LISTED_SERVERS))
+}
+
+/// The status without its list of services.
+pub fn summary(sources: &StatusInput<'_>) -> Status {
+    with_services(sources, services::list(sources, 0))
+}
+
+fn with_services(sources: &StatusInput<'_>, services::Listed { services, counts, pools }: services::Listed) -> Status {
+    let state = sources.state;
+    let mut status = Status {
+        cluster: Some(cluster(sources)),
+        nodes: state.nodes.values().map(|node| node_status(sources, &node.name, node.id)).collect(),
+        vips: state.rules.vips.values().map(|group| vip_status(sources, group)).collect(),
+        services,
+        counts,
+        foreign: sources.report.foreign.iter().map(ToString::to_string).collect(),
+        ..Status::outside(sources.me.clone())
+    };
+    vip_probe::add_results(sources, &mut status.services);
+    conditions::add_to(&mut status, sources, pools);
+    status
+}
+
+fn name_of(state: &ClusterState, id: NodeId) -> Option<NodeName> {
+    state.node_by_id(id).map(|node| node.name.clone())
+}
+
+fn cluster(sources: &StatusInput<'_>) -> ClusterStatus {
+    let StatusInput { state, raft, .. } = sources;
+    let mut voters: Vec<NodeName> = raft.voters.iter().filter_map(|id| name_of(state, *id)).collect();
+    voters.sort();
+    ClusterStatus {
+        id: state.cluster_id.clone(),
+        revision: state.revision,
+        leader: raft.leader.and_then(|id| name_of(state, id)),
+        term: raft.term,
+        voters,
+        quorum: raft.quorum,
+        level: state.level,
+        security: security::status(sources),
+    }
+}
+
+fn node_status(sources: &StatusInput<'_>, name: &NodeName, id: NodeId) -> NodeStatus {
+    let record = &sources.state.nodes[name];
+    let heard = sources.view.nodes.get(name);
+    let facts = heard.and_then(|node| node.facts.as_ref());
+    let replica = facts.map(|facts| facts.replica).filter(|replica| replica.applied > 0);
+    NodeStatus {
+        name: name.clone(),
+        address: record.addr,
+        roles: record.roles.clone(),
+        version: facts.map(|facts| facts.version.clone()),
+        reachable: heard.is_some_and(|node| node.live),
+        voter: sources.raft.voters.contains(&id),
+        voter_why: sources.voters_why.get(name).cloned().unwrap_or_default(),
+        zone: record.zone.clone(),
+        certificate_expires_unix_s: facts.and_then(|facts| facts.holds.certificate_expires_unix_s),
+        kernel: facts.map(|facts| facts.kernel.clone()).unwrap_or_default(),
+        revision: heard.map_or(0, |node| node.revision),
+        withdrawn: facts.is_some_and(|facts| facts.withdrawn),
+        maintenance_since_unix_s: sources.state.nodes_in_maintenance.get(name).map(|of| of.since_unix_s),
+        applied_index: replica.map(|replica| replica.applied),
+        state_hash: replica.and_then(|replica| replica.hash).map(|hash| format!("{hash:016x}")),
+    }
+}
+
+fn vip_status(sources: &StatusInput<'_>, group: &VipGroup) -> VipStatus {
+    let live = sources.view.nodes.iter().filter(|(name, node)| node.live && sources.state.nodes.contains_key(*name));
+    // A lease outranks a fallback claim, which has no epoch.
+    let mut claims: Vec<(Option<u64>, u64, &NodeName)> = live
+        .filter_map(|(name, node)| match node.holding.get(&group.name) {
+            Some(Holding::Held { epoch, since_unix_ms }) => Some((Some(*epoch), *since_unix_ms, name)),
+            Some(Holding::Fallback { since_unix_ms } | Holding::Master { since_unix_ms, .. }) => {
+                Some((None, *since_unix_ms, name))
+            }
+            Some(Holding::Backup { .. } | Holding::NotHeld) | None => None,
+        })
+        .collect();
+    // The latest claim wins: the new holder's gossip may arrive before the former holder's.
+    claims.sort_by(|a, b| b.cmp(a));
+    let newest = claims.first();
+    let (in_place, missing) = placement(sources, group);
+    let vrrp = vrrp::status(sources, group);
+    let mode = match newest {
+        _ if vrrp.is_some() => VipMode::Vrrp,
+        Some((None, ..)) => VipMode::Fallback,
+        Some((Some(_), ..)) | None => VipMode::Lease,
+    };
+    let is_elsewhere = vrrp.as_ref().is_some_and(|vrrp| vrrp.other_master.is_some());
+    let could_hold = unheld::could_hold(sources.state, sources.view, group);
+    let moved_off = sources.view.nodes.iter().filter(|(_, node)| node.live && node.moved_off.contains(&group.name));
+    VipStatus {
+        name: group.name.clone(),
+        addresses: group.addresses.iter().copied().collect(),
+        interface: group.interface.clone(),
+        elsewhere: group.elsewhere.clone(),
+        mode,
+        holder: newest.map(|(_, _, name)| (*name).clone()),
+        holders: claims.iter().map(|(_, _, name)| (*name).clone()).collect(),
+        epoch: newest.and_then(|(epoch, ..)| *epoch),
+        held_ms: newest.map(|(_, since, _)| unix_ms(sources.unix_now).saturating_sub(*since)),
+        why_unheld: (newest.is_none() && !is_elsewhere).then(|| unheld::why(sources, group)),
+        cannot_hold: unheld::cannot_hold(sources, group, &could_hold),
+        could_hold: Some(could_hold),
+        moved_off: moved_off.map(|(name, _)| name.clone()).collect(),
+        less_fit: less_fit::directors(sources, group),
+        in_place,
+        missing,
+        vrrp,
+    }
+}
+
+/// The group's real servers that have the VIP configured, and those that lack it.
+fn placement(sources: &StatusInput<'_>, group: &VipGroup) -> (Vec<NodeName>, Vec<MissingVip>) {
+    let StatusInput { state, view, .. } = sources;
+    let services = state.rules.services.values().filter(|service| service.vip == group.name);
+    let servers = services.flat_map(|service| service.servers.values()).filter(|server| !server.agentless);
+    let expected: std::collections::BTreeSet<&NodeName> =
+        servers.filter_map(|server| state.node_of(server)).map(|node| &node.name).collect();
+    let (mut in_place, mut missing) = (Vec::new(), Vec::new());
+    for node in expected {
+        match view.nodes.get(node).and_then(|heard| heard.in_place.get(&group.name)) {
+            Some(Ok(())) => in_place.push(node.clone()),
+            Some(Err(why)) => missing.push(MissingVip { node: node.clone(), why: why.clone() }),
+            None => {
+                missing.push(MissingVip { node: node.clone(), why: "not yet reported by its agent".to_owned() })
+            }
+        }
+    }
+    (in_place, missing)
+}
+
+#[cfg(test)]
+mod tests;

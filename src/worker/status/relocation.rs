@@ -1,0 +1,237 @@
+//! Decides which VIP groups move automatically, and explains why a group is not on its preferred
+//! director.
+
+use super::conditions::note::Note;
+use super::{StatusInput, switchover::hindrance, unheld::could_hold, warnings::holder};
+use lvs_api::status::{VipMode, VipStatus};
+use lvs_base::clock::BootInstant;
+use lvs_cluster::gossip::ClusterView;
+use lvs_model::{DurationText, Holding, NodeName, Preference, Rebalance, VipGroup, VipName, VrrpInstance, state::ClusterState, vrrp_router::OWNER};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+/// A MASTER that stays degraded this long yields to a healthy director. Its fitness has already
+/// passed its own hysteresis.
+const RELIEVED_AFTER: Duration = Duration::from_secs(10);
+
+/// A VIP group held by lease, and the directors that could take it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Seat {
+    pub group: VipName,
+    pub preference: Preference,
+    pub holder: NodeName,
+    /// The healthy directors that could take it now; true if an administrator moved it away from
+    /// one.
+    pub others: BTreeMap<NodeName, bool>,
+}
+
+/// A move of a VIP group between two directors.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Move {
+    pub group: VipName,
+    pub from: NodeName,
+    pub to: NodeName,
+}
+
+/// A move that happens once it has been wanted continuously for `after`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct WantedMove {
+    pub what: Move,
+    pub after: Duration,
+    /// The placement that must stay unchanged meanwhile; empty if it does not matter.
+    pub unless_moved: BTreeMap<VipName, NodeName>,
+}
+
+/// The groups that may move automatically.
+pub fn seats(state: &ClusterState, view: &ClusterView) -> Vec<Seat> {
+    let all = state.rules.rebalance.after.is_some();
+    let groups = state.rules.vips.values().filter(|group| all || group.preference.preempt_after.is_some());
+    let seat = groups.filter_map(|group| {
+        let holder = holder(state, view, group)?;
+        let holding = view.nodes.get(holder)?.holding.get(&group.name)?;
+        let is_well = |name: &NodeName| view.nodes.get(name).is_some_and(|node| !node.less_fit.contains_key(&group.name));
+        let others = could_hold(state, view, group).into_iter();
+        let others = others.filter(|name| name != holder && is_well(name) && !state.is_in_maintenance(name));
+        let is_moved_off = |name: &NodeName| view.nodes.get(name).is_some_and(|node| node.moved_off.contains(&group.name));
+        matches!(holding, Holding::Held { .. }).then(|| Seat {
+            group: group.name.clone(),
+            preference: group.preference.clone(),
+            holder: holder.clone(),
+            others: others.map(|name| (name.clone(), is_moved_off(&name))).collect(),
+        })
+    });
+    seat.collect()
+}
+
+/// The moves to make. Each brings a group to a more preferred director, or evens out the groups
+/// without choosing a less preferred one. So they terminate, as long as the set of directors is
+/// stable.
+pub fn wanted_moves(seats: &[Seat], rebalance: Rebalance) -> Vec<WantedMove> {
+    seats.iter().filter_map(way_back).chain(evens_out(seats, rebalance)).collect()
+}
+
+/// Moves from a degraded VRRP MASTER to a healthy director. VRRP does this itself through
+/// priorities, unless `preempt` is off or delayed.
+pub fn reliefs(state: &ClusterState, view: &ClusterView) -> Vec<WantedMove> {
+    // Usually no director is degraded, and no group needs checking.
+    if view.nodes.values().all(|node| node.less_fit.is_empty()) {
+        return Vec::new();
+    }
+    state.rules.vips.values().filter_map(|group| relief(state, view, group)).collect()
+}
+
+fn relief(state: &ClusterState, view: &ClusterView, group: &VipGroup) -> Option<WantedMove> {
+    let instance = group.vrrp.as_ref()?;
+    let together: Vec<(&VipName, &VrrpInstance)> = match &instance.sync {
+        None => vec![(&group.name, instance)],
+        Some(_) => {
+            let by_vrrp = state.rules.vips.values().filter_map(|other| Some((&other.name, other.vrrp.as_ref()?)));
+            by_vrrp.filter(|(_, other)| other.sync == instance.sync).collect()
+        }
+    };
+    // The first group of a sync group takes the others along.
+    let is_first = together.first().is_some_and(|(name, _)| **name == group.name);
+    let is_left_alone = together.iter().any(|(_, instance)| !instance.preempt || !instance.preempt_delay.is_zero());
+    let holder = holder(state, view, group).filter(|_| is_first && is_left_alone)?;
+    let holding = |name: &NodeName| view.nodes.get(name)?.holding.get(&group.name);
+    let is_well = |name: &NodeName| {
+        let less_fit = view.nodes.get(name).map(|node| &node.less_fit);
+        less_fit.is_some_and(|less_fit| !together.iter().any(|(group, _)| less_fit.contains_key(*group)))
+    };
+    let makes_way = matches!(holding(holder), Some(Holding::Master { priority, .. }) if *priority != OWNER) && !is_well(holder);
+    if !makes_way {
+        return None;
+    }
+    let others = could_hold(state, view, group).into_iter().filter(|name| is_well(name) && !state.is_in_maintenance(name));
+    let backups = others.filter_map(|name| match holding(&name)? {
+        Holding::Backup { priority, .. } => Some((*priority, name)),
+        Holding::Held { .. } | Holding::Fallback { .. } | Holding::Master { .. } | Holding::NotHeld => None,
+    });
+    // The BACKUP with the highest priority takes over first.
+    let (_, to) = backups.max()?;
+    let what = Move { group: group.name.clone(), from: holder.clone(), to };
+    Some(WantedMove { what, after: RELIEVED_AFTER, unless_moved: BTreeMap::new() })
+}
+
+/// Returns true if a director should keep remembering that an administrator moved a group away from
+/// it: while the configuration could move the group back, and until the director `holds` it again
+/// or enters maintenance. An agent restart forgets it too.
+pub fn remembers_move(state: &ClusterState, director: &NodeName, group: &VipName, holds: bool) -> bool {
+    let spreads = state.rules.rebalance.after.is_some();
+    let comes_back = state.rules.vips.get(group).is_some_and(|group| spreads || group.preference.preempt_after.is_some());
+    comes_back && !holds && !state.is_in_maintenance(director)
+}
+
+/// The preemption for a group, if any. Only the best available director preempts. If an
+/// administrator moved the group away from that one, no other does.
+fn way_back(seat: &Seat) -> Option<WantedMove> {
+    let (after, rank) = (seat.preference.preempt_after?, |name: &NodeName| seat.preference.rank(name));
+    let (best, is_moved_off) = seat.others.iter().min_by_key(|(name, _)| rank(name))?;
+    (!is_moved_off && rank(best) < rank(&seat.holder)).then(|| WantedMove {
+        what: Move { group: seat.group.clone(), from: seat.holder.clone(), to: best.clone() },
+        after,
+        unless_moved: BTreeMap::new(),
+    })
+}
+
+/// Moves one group from the director with the most to the eligible one with the fewest, if they
+/// differ by at least two. Groups with `preempt` count but stay. So does a group that an
+/// administrator moved, and the director it was moved from takes none.
+fn evens_out(seats: &[Seat], rebalance: Rebalance) -> Option<WantedMove> {
+    let after = rebalance.after?;
+    let mut holds = BTreeMap::<&NodeName, usize>::new();
+    seats.iter().for_each(|seat| *holds.entry(&seat.holder).or_default() += 1);
+    let count = |name: &NodeName| holds.get(name).copied().unwrap_or_default();
+    let moved_off = seats.iter().flat_map(|seat| &seat.others).filter(|(_, is_moved_off)| **is_moved_off);
+    let left_alone: BTreeSet<&NodeName> = moved_off.map(|(name, _)| name).collect();
+    let may_go =
+        |seat: &&Seat| seat.preference.preempt_after.is_none() && !seat.others.values().any(|is_moved_off| *is_moved_off);
+    let mut moves = Vec::new();
+    for Seat { group, preference, holder, others } in seats.iter().filter(may_go) {
+        let takes = |to: &&NodeName| {
+            let is_as_good = preference.rank(to) <= preference.rank(holder);
+            is_as_good && count(holder) >= count(to) + 2 && !left_alone.contains(*to)
+        };
+        moves.extend(others.keys().filter(takes).map(|to| (Reverse(count(holder)), count(to), group, to, holder)));
+    }
+    let (_, _, group, to, from) = moves.into_iter().min()?;
+    Some(WantedMove {
+        what: Move { group: group.clone(), from: from.clone(), to: to.clone() },
+        after,
+        unless_moved: seats.iter().map(|seat| (seat.group.clone(), seat.holder.clone())).collect(),
+    })
+}
+
+/// The pending moves, each with the time since which it has been wanted.
+#[derive(Clone, Debug, Default)]
+pub struct AwaitedMoves(BTreeMap<VipName, (WantedMove, BootInstant)>);
+
+impl AwaitedMoves {
+    /// Updates the wanted moves, and returns one that is due. Its delay then starts again.
+    pub fn step(&mut self, wanted: Vec<WantedMove>, now: BootInstant) -> Option<Move> {
+        let since = |wish: &WantedMove| {
+            let before = self.0.get(&wish.what.group);
+            let is_same = |before: &WantedMove| before.what.to == wish.what.to && before.unless_moved == wish.unless_moved;
+            before.filter(|(before, _)| is_same(before)).map_or(now, |(_, since)| *since)
+        };
+        let all = wanted.into_iter().map(|wish| {
+            let since = since(&wish);
+            (wish.what.group.clone(), (wish, since))
+        });
+        let mut all: BTreeMap<VipName, (WantedMove, BootInstant)> = all.collect();
+        let due = all.values_mut().find(|(wish, since)| now >= *since + wish.after).map(|(wish, since)| {
+            *since = now;
+            wish.what.clone()
+        });
+        self.0 = all;
+        due
+    }
+
+    /// The time at which [`AwaitedMoves::step`] must run even if nothing changes.
+    pub fn deadline(&self) -> Option<BootInstant> {
+        self.0.values().map(|(wish, since)| *since + wish.after).min()
+    }
+}
+
+/// The note for a group that is not on its most preferred director.
+pub(super) fn note(sources: &StatusInput<'_>, vip: &VipStatus) -> Option<Note> {
+    let preference = &sources.state.rules.vips.get(&vip.name)?.preference;
+    let holder = vip.holder.as_ref().filter(|_| vip.mode == VipMode::Lease)?;
+    let mut better = Vec::new();
+    for name in preference.prefer.iter().take(preference.rank(holder)) {
+        let in_the_way = in_the_way(sources, vip, name);
+        let is_next = in_the_way.is_none();
+        better.push(format!("{name} ({})", in_the_way.unwrap_or_else(|| what_it_waits_for(sources, vip, preference, name))));
+        if is_next {
+            // Less preferred directors do not get the group while this one could.
+            break;
+        }
+    }
+    (!better.is_empty()).then(|| Note::VipNotOnPreferred { group: vip.name.clone(), holder: holder.clone(), preferred: better })
+}
+
+/// The reason why a preferred director cannot take the group now, if any.
+fn in_the_way(sources: &StatusInput<'_>, vip: &VipStatus, name: &NodeName) -> Option<String> {
+    if !sources.state.is_director(name) {
+        return Some("not a director of this cluster".to_owned());
+    }
+    let could = vip.could_hold.iter().flatten().any(|could| could == name);
+    (!could || vip.less_fit.iter().any(|less| less.node == *name)).then(|| hindrance(sources, vip, name))
+}
+
+/// The reason why a preferred director that could take the group does not have it.
+fn what_it_waits_for(sources: &StatusInput<'_>, vip: &VipStatus, preference: &Preference, name: &NodeName) -> String {
+    let is_moved_off = sources.view.nodes.get(name).is_some_and(|node| node.moved_off.contains(&vip.name));
+    let by_hand = format!("`lvs-agent switchover {} --to {name}`", vip.name);
+    match preference.preempt_after {
+        Some(_) if is_moved_off => format!("an administrator moved it away: {by_hand} moves it back"),
+        Some(delay) => format!("takes it back after being ready for {}", DurationText(delay)),
+        None => format!("ready: {by_hand}"),
+    }
+}
+
+#[cfg(test)]
+mod tests;

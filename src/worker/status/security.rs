@@ -1,0 +1,35 @@
+//! The status of gossip keys, CAs and their rotation.
+
+use super::StatusInput;
+use lvs_api::status::SecurityStatus;
+use lvs_cluster::members::key_inventory::key_inventory;
+use lvs_model::{NodeName, state::{Security, rotation::RotationStage}};
+
+/// Maximum nodes named as blocking a rotation.
+const AWAITED_SHOWN: usize = 8;
+
+/// The stage of a rotation, and the nodes that it waits for.
+fn rotating(sources: &StatusInput<'_>) -> Option<String> {
+    let stage = RotationStage::of(&sources.state.security)?;
+    let live = key_inventory(sources.state, sources.view);
+    let awaited: Vec<&NodeName> = stage.held_up_by(&live).collect();
+    let shown: Vec<String> = awaited.iter().take(AWAITED_SHOWN).map(ToString::to_string).collect();
+    Some(match awaited.len() - shown.len() {
+        _ if awaited.is_empty() => stage.to_string(),
+        0 => format!("{stage}, waiting for {}", shown.join(", ")),
+        more => format!("{stage}, waiting for {} and {more} more", shown.join(", ")),
+    })
+}
+
+/// Keys and CAs, as `status` shows them.
+pub(super) fn status(sources: &StatusInput<'_>) -> SecurityStatus {
+    let Security { authorities, keyring, barred, .. } = &sources.state.security;
+    SecurityStatus {
+        authority: authorities.issuing,
+        other_authorities: authorities.trusted.keys().copied().filter(|ca| authorities.issuing != Some(*ca)).collect(),
+        key: keyring.primary,
+        other_keys: keyring.keys.keys().copied().filter(|key| keyring.primary != Some(*key)).collect(),
+        rotating: rotating(sources),
+        barred: barred.names().cloned().collect(),
+    }
+}

@@ -1,0 +1,229 @@
+//! Decides whether VIP groups can move from their holder, and to which director.
+
+use super::{StatusInput, unheld::of_director, vip_status};
+use lvs_api::{AdminError, status::{VipMode, VipStatus, VrrpRouterStatus}};
+use lvs_model::{Fitness, NodeName, Role, VipName};
+use std::{cmp::Reverse, collections::BTreeMap};
+
+/// A move that an administrator has requested.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct MoveByHand {
+    pub group: VipName,
+    pub from: NodeName,
+    /// The target; equal to `from` if the group is already there. `None` means a non-member VRRP
+    /// router.
+    pub to: Option<NodeName>,
+}
+
+/// Plans the switchover of `group`, or of all groups on this node, optionally to the director `to`.
+/// With `force`, a VRRP MASTER yields even if no other director would take over. Fails if any group
+/// cannot move.
+pub fn moves(
+    sources: &StatusInput<'_>,
+    group: Option<&VipName>,
+    to: Option<&NodeName>,
+    force: bool,
+) -> Result<Vec<MoveByHand>, AdminError> {
+    let StatusInput { me, state, .. } = sources;
+    if let Some(to) = to {
+        let record = state.nodes.get(to);
+        let record = record.ok_or_else(|| invalid(format!("no node is named {to}: see `lvs-agent node list`")))?;
+        if !record.roles.has(Role::Director) {
+            return Err(invalid(format!("{to} is not a director, so it cannot hold VIPs: it is a {}", record.roles)));
+        }
+    }
+    let vips = vips(sources);
+    let meant: Vec<&VipStatus> = match group {
+        Some(group) => vec![vips.iter().find(|vip| vip.name.matches(group)).ok_or_else(|| unknown(group, &vips))?],
+        None => vips.iter().filter(|vip| vip.holder.as_ref() == Some(*me)).collect(),
+    };
+    if meant.is_empty() {
+        let held = vips.iter().filter_map(|vip| Some(format!("{} is on {}", vip.name, vip.holder.as_ref()?)));
+        let held = held.collect::<Vec<_>>().join(", ");
+        return Err(invalid(format!("no VIP group is active on {me}: name the group to move ({held})")));
+    }
+    destinations(sources, &vips, &meant, to, if force { Choice::WithStrangers } else { Choice::Members })
+}
+
+/// Plans the evacuation of a director: its groups by lease and, with `force`, VRRP groups that only
+/// a non-member could take. Fails if any group cannot move.
+pub fn moves_off(sources: &StatusInput<'_>, director: &NodeName, force: bool) -> Result<Vec<MoveByHand>, AdminError> {
+    let vips = vips(sources);
+    let (by_vrrp, by_lease): (Vec<&VipStatus>, Vec<&VipStatus>) =
+        vips.iter().filter(|vip| vip.holder.as_ref() == Some(director)).partition(|vip| vip.mode == VipMode::Vrrp);
+    // A MASTER in maintenance resigns by itself, and the other directors take over.
+    let unfollowed: Vec<&VipStatus> =
+        by_vrrp.into_iter().filter(|vip| vip.could_hold.as_ref().is_none_or(Vec::is_empty)).collect();
+    if let Some(vip) = unfollowed.first().filter(|_| !force) {
+        return Err(AdminError::Refused(nobody_else(sources, vip, director)));
+    }
+    let mut moves = destinations(sources, &vips, &by_lease, None, Choice::Others)?;
+    let to_strangers = unfollowed.into_iter().map(|vip| MoveByHand { group: vip.name.clone(), from: director.clone(), to: None });
+    moves.extend(to_strangers);
+    Ok(moves)
+}
+
+/// The move that a group would make if it had to leave its holder now, if any is possible.
+pub fn successor(sources: &StatusInput<'_>, group: &VipName) -> Option<MoveByHand> {
+    let vips = vips(sources);
+    let vip = vips.iter().find(|vip| vip.name == *group)?;
+    destinations(sources, &vips, &[vip], None, Choice::Others).ok()?.pop()
+}
+
+/// The acceptable holders after a move.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Choice {
+    /// Any director that is at least as fit as the holder.
+    Members,
+    /// The same, or a non-member VRRP router.
+    WithStrangers,
+    /// Any other director, even a degraded one.
+    Others,
+}
+
+fn vips(sources: &StatusInput<'_>) -> Vec<VipStatus> {
+    sources.state.rules.vips.values().map(|group| vip_status(sources, group)).collect()
+}
+
+/// Chooses a target for each group, spreading the groups over the directors.
+fn destinations(
+    sources: &StatusInput<'_>,
+    vips: &[VipStatus],
+    meant: &[&VipStatus],
+    to: Option<&NodeName>,
+    choice: Choice,
+) -> Result<Vec<MoveByHand>, AdminError> {
+    let mut holds = BTreeMap::<NodeName, usize>::new();
+    vips.iter().filter_map(|vip| vip.holder.clone()).for_each(|holder| *holds.entry(holder).or_default() += 1);
+    let mut moves = Vec::new();
+    for vip in meant {
+        let from = movable(vip)?;
+        let to = match to {
+            Some(to) if to == from => Some(to.clone()),
+            to if vip.mode == VipMode::Vrrp => next_master(sources, vip, from, to, choice)?,
+            Some(to) => Some(wanted(sources, vip, from, to)?),
+            None => Some(best(sources, vip, from, choice, &holds)?),
+        };
+        to.iter().for_each(|to| *holds.entry(to.clone()).or_default() += 1);
+        moves.push(MoveByHand { group: vip.name.clone(), from: from.clone(), to });
+    }
+    Ok(moves)
+}
+
+/// Returns the holder, if the group can be moved.
+fn movable(vip: &VipStatus) -> Result<&NodeName, AdminError> {
+    let name = &vip.name;
+    match (&vip.holder, vip.mode) {
+        (None, VipMode::Lease | VipMode::Fallback | VipMode::Vrrp) => Err(AdminError::Refused(format!(
+            "VIP group {name} has no active director: {}",
+            vip.why_unheld.as_deref().unwrap_or("a VRRP router outside the cluster is MASTER")
+        ))),
+        (Some(holder), VipMode::Fallback) => Err(AdminError::NoQuorum(format!(
+            "VIP group {name} is active on {holder} in fallback mode (without quorum): restore a majority of the voters first"
+        ))),
+        (Some(holder), VipMode::Lease | VipMode::Vrrp) => Ok(holder),
+    }
+}
+
+/// The director that takes over under VRRP, where a switchover can only make the MASTER yield.
+/// `None` means a non-member router; BACKUPs are silent, so there may be none.
+fn next_master(
+    sources: &StatusInput<'_>,
+    vip: &VipStatus,
+    from: &NodeName,
+    wanted: Option<&NodeName>,
+    choice: Choice,
+) -> Result<Option<NodeName>, AdminError> {
+    let routers = vip.vrrp.iter().flat_map(|vrrp| &vrrp.routers).filter(|router| router.node != *from);
+    // Addresses break ties, so the requested director may win one.
+    let next = routers.max_by_key(|router| (router.priority, Some(&router.node) == wanted));
+    let Some(VrrpRouterStatus { node, priority, .. }) = next else {
+        return if choice == Choice::WithStrangers && wanted.is_none() {
+            Ok(None)
+        } else {
+            let why = nobody_else(sources, vip, from);
+            Err(AdminError::Refused(format!("{why}; if there is one, `lvs-agent switchover {} --force`", vip.name)))
+        };
+    };
+    match wanted.filter(|wanted| *wanted != node) {
+        Some(wanted) => Err(AdminError::Refused(format!(
+            "{wanted} would not take over VRRP group {} from {from}: {node} would, with priority {priority}; see `priorities` in the cluster file",
+            vip.name
+        ))),
+        None => Ok(Some(node.clone())),
+    }
+}
+
+/// Checks the requested target. One that is less fit than another director would hand the group
+/// over again.
+fn wanted(sources: &StatusInput<'_>, vip: &VipStatus, from: &NodeName, to: &NodeName) -> Result<NodeName, AdminError> {
+    let name = &vip.name;
+    let could = vip.could_hold.as_deref().unwrap_or_default();
+    if !could.contains(to) {
+        let why = hindrance(sources, vip, to);
+        return Err(AdminError::Refused(format!("{to} cannot take VIP group {name} now: {why}")));
+    }
+    let fitter = could.iter().chain([from]).find(|other| fitness(sources, vip, other) > fitness(sources, vip, to));
+    // Only holding the VIP can clear a director that lost it to a failed probe.
+    let suspicion = sources.view.nodes.get(to).and_then(|node| node.vip_probes.suspicions.get(name));
+    match fitter.filter(|_| suspicion.is_none_or(|suspicion| fitness(sources, vip, to) < suspicion.fitness())) {
+        Some(fitter) => Err(AdminError::Refused(format!(
+            "{to} has a lower fitness for VIP group {name} than {fitter}, and would hand it over again: {}",
+            hindrance(sources, vip, to)
+        ))),
+        None => Ok(to.clone()),
+    }
+}
+
+/// The fittest other director. Ties go to the preferred one, then to the one with the fewest
+/// groups.
+fn best(
+    sources: &StatusInput<'_>,
+    vip: &VipStatus,
+    from: &NodeName,
+    choice: Choice,
+    holds: &BTreeMap<NodeName, usize>,
+) -> Result<NodeName, AdminError> {
+    let others = vip.could_hold.iter().flatten().filter(|other| *other != from);
+    let fit = others.filter(|other| choice == Choice::Others || fitness(sources, vip, other) >= fitness(sources, vip, from));
+    let rank = |other: &NodeName| sources.state.rules.vips.get(&vip.name).map(|group| group.preference.rank(other));
+    fit.min_by_key(|other| (Reverse(fitness(sources, vip, other)), rank(other), holds.get(*other).copied().unwrap_or_default()))
+        .cloned()
+        .ok_or_else(|| AdminError::Refused(nobody_else(sources, vip, from)))
+}
+
+fn fitness(sources: &StatusInput<'_>, vip: &VipStatus, director: &NodeName) -> Fitness {
+    let node = sources.view.nodes.get(director);
+    node.and_then(|node| node.less_fit.get(&vip.name)).map_or(Fitness::WELL, |less| less.fitness)
+}
+
+/// The reason why a director is degraded or cannot take the group.
+pub(super) fn hindrance(sources: &StatusInput<'_>, vip: &VipStatus, director: &NodeName) -> String {
+    let less_fit = vip.less_fit.iter().find(|less| less.node == *director);
+    let is_free = vip.could_hold.iter().flatten().any(|could| could == director);
+    match less_fit.filter(|_| is_free) {
+        Some(less) => format!("fitness {} of 1000, {}", less.fitness, less.why),
+        None => sources.state.rules.vips.get(&vip.name).map_or_else(String::new, |group| of_director(sources, director, group)),
+    }
+}
+
+fn nobody_else(sources: &StatusInput<'_>, vip: &VipStatus, holder: &NodeName) -> String {
+    let directors = sources.state.directors().filter(|node| node.name != *holder);
+    let each: Vec<String> = directors.map(|node| format!("{}: {}", node.name, hindrance(sources, vip, &node.name))).collect();
+    let each = if each.is_empty() { format!("{holder} is the only director") } else { each.join("; ") };
+    let strangers = match vip.mode {
+        VipMode::Vrrp => "; it is unknown whether a VRRP router outside the cluster would take over",
+        VipMode::Lease | VipMode::Fallback => "",
+    };
+    format!("no other director can take VIP group {} from {holder} now: {each}{strangers}", vip.name)
+}
+
+fn unknown(group: &VipName, vips: &[VipStatus]) -> AdminError {
+    let names: Vec<&str> = vips.iter().map(|vip| vip.name.as_str()).collect();
+    let names = if names.is_empty() { "none are configured".to_owned() } else { format!("known groups: {}", names.join(", ")) };
+    invalid(format!("no VIP group is named {group}: {names}"))
+}
+
+fn invalid(why: String) -> AdminError {
+    AdminError::Invalid(why)
+}

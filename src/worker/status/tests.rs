@@ -1,0 +1,391 @@
+//! Tests of the status of VIPs, servers and votes, and of the problems reported.
+
+use super::{
+    conditions::{StartTimes, node::LocalProblem},
+    *,
+};
+use lvs_api::status::ServerStatus;
+use lvs_cluster::gossip::{Facts, NodeView};
+use lvs_model::{Fingerprint, KeyId, Problem, Role, Secret, Severity, state::{Command, SecurityChange, Verdict, fixture::{self, host, joined, name, server_of, service, target, verdict_change}}, verdict::{self, Finding as Sight}};
+use lvs_dataplane::reconcile::{Decision, Presence};
+
+mod conditions;
+mod less_fit;
+mod maintenance;
+mod noted;
+mod relocation;
+mod services;
+mod switchover;
+mod unheld;
+mod withdrawn;
+
+const NOW_MS: u64 = 10_000;
+
+/// The inputs of a status. Starts as a healthy cluster: d1 holds the VIP, r1 and r2 are up.
+struct World {
+    state: ClusterState,
+    view: ClusterView,
+    raft: RaftView,
+    report: ReconcileReport,
+    own: BTreeMap<Target, Observation>,
+    posted: Vec<Condition>,
+    start_times: StartTimes,
+}
+
+impl World {
+    fn well() -> Self {
+        let mut state = fixture::cluster();
+        let up = ["r1", "r2"].map(|server| verdict_change("http", server, Verdict::Up, "all say up"));
+        state.apply(&Command::Verdicts(up.into())).unwrap();
+        let nodes = state.nodes.values().map(|node| {
+            let facts = Facts {
+                roles: node.roles.clone(),
+                addr: node.addr,
+                version: "1.2.3".to_owned(),
+                kernel: Vec::new(),
+                holds: lvs_cluster::gossip::KeyInventory::default(),
+                withdrawn: false,
+                lacks_scripts: false,
+                build: Default::default(),
+                replica: Default::default(),
+            };
+            (node.name.clone(), NodeView { live: true, facts: Some(facts), revision: 1, ..NodeView::default() })
+        });
+        let view = ClusterView { nodes: nodes.collect() };
+        let voters = [NodeId(1), NodeId(2), NodeId(3)].into();
+        let raft = RaftView { leader: Some(NodeId(2)), term: 7, voters, quorum: true, ..RaftView::default() };
+        let (report, own) = (ReconcileReport::default(), BTreeMap::new());
+        let mut world = Self { state, view, raft, report, own, posted: Vec::new(), start_times: StartTimes::new() };
+        world.holds("d1", 1, 4_000);
+        world.places("r1", Ok(()));
+        world.places("r2", Ok(()));
+        world
+    }
+
+    fn node(&mut self, node: &str) -> &mut NodeView {
+        self.view.nodes.entry(name(node)).or_default()
+    }
+
+    fn holds(&mut self, node: &str, epoch: u64, since_unix_ms: u64) {
+        self.node(node).holding.insert(name("front"), Holding::Held { epoch, since_unix_ms });
+    }
+
+    fn places(&mut self, node: &str, word: Result<(), String>) {
+        self.node(node).in_place.insert(name("front"), word);
+    }
+
+    /// Sets the check result of `node` for `http/r1`.
+    fn says(&mut self, node: &str, seen: Sight, since_unix_ms: u64) {
+        let service = &self.state.rules.services[&name("http")];
+        let check = service.check.as_ref().unwrap();
+        let asked = verdict::check_address(service, &service.servers[&name("r1")], check);
+        let fingerprint = verdict::check_fingerprint(asked, &check.kind, &check.source);
+        let word = Observation { seen, reason: format!("{node} says so").into(), weight: None, since_unix_ms, fingerprint };
+        self.node(node).observations.insert(target("http", "r1"), word);
+    }
+
+    fn judges(&mut self, server: &str, to: Verdict) {
+        self.state.apply(&Command::Verdicts(vec![verdict_change("http", server, to, "2 of 3")])).unwrap();
+    }
+
+    fn decides(&mut self, server: &str, presence: Presence) {
+        let decision = Decision {
+            target: target("http", server),
+            presence,
+            reason: "as decided".into(),
+            remarks: "".into(),
+            slow_start: None,
+        };
+        self.report.decisions = self.report.decisions.iter().cloned().chain([decision]).collect();
+    }
+
+    fn status(&self) -> Status {
+        self.status_of(None)
+    }
+
+    fn status_of(&self, service: Option<&ServiceName>) -> Status {
+        self.look_at(service, status)
+    }
+
+    fn look<T>(&self, look: impl FnOnce(&StatusInput<'_>) -> T) -> T {
+        self.look_at(None, look)
+    }
+
+    fn look_at<T>(&self, service: Option<&ServiceName>, look: impl FnOnce(&StatusInput<'_>) -> T) -> T {
+        let Self { state, view, raft, report, own, posted, start_times } = self;
+        let me = &name("d1");
+        let director = Roles::new([Role::Director]).expect("one role");
+        let configured = state.nodes.get(me).map_or(&director, |node| &node.roles);
+        let unix_now = Duration::from_millis(NOW_MS);
+        look(&StatusInput {
+            me,
+            state,
+            view,
+            raft,
+            report,
+            own,
+            voters_why: &BTreeMap::new(),
+            configured,
+            interfaces: &[],
+            posted,
+            start_times,
+            unix_now,
+            service,
+        })
+    }
+
+    fn vip(&self) -> VipStatus {
+        self.status().vips.remove(0)
+    }
+
+    /// The server `r1` or `r2` of `http`.
+    fn server(&self, server: &str) -> ServerStatus {
+        let servers = self.status().services.remove(0).servers;
+        servers.into_iter().find(|status| status.name.as_str() == server).unwrap()
+    }
+
+    fn problems(&self) -> Vec<String> {
+        self.status().problems
+    }
+}
+
+fn names(names: &[&str]) -> Vec<NodeName> {
+    names.iter().map(|text| name(text)).collect()
+}
+
+#[test]
+fn healthy_cluster_has_no_problems() {
+    let status = World::well().status();
+    assert_eq!(status.problems, [""; 0]);
+    let cluster = status.cluster.unwrap();
+    assert_eq!((cluster.id.as_str(), cluster.revision, cluster.term, cluster.quorum), ("test", 1, 7, true));
+    assert_eq!((cluster.leader, cluster.voters), (Some(name("d2")), names(&["d1", "d2", "r1"])));
+    let voters: Vec<bool> = status.nodes.iter().map(|node| node.voter).collect();
+    assert_eq!(voters, [true, true, true, false]);
+    assert!(status.nodes.iter().all(|node| node.reachable && node.revision == 1 && node.version.as_deref() == Some("1.2.3")));
+}
+
+#[test]
+fn holder_is_shown_with_epoch_and_duration() {
+    let vip = World::well().vip();
+    assert_eq!((vip.holder, vip.holders), (Some(name("d1")), names(&["d1"])));
+    assert_eq!((vip.epoch, vip.held_ms), (Some(1), Some(6_000)));
+}
+
+#[test]
+fn newest_claim_wins_and_two_are_a_problem() {
+    // The epoch outranks the timestamp, since clocks may differ.
+    for (epoch, since) in [(2, 5_000), (2, 3_000), (1, 4_001)] {
+        let mut world = World::well();
+        world.holds("d2", epoch, since);
+        let vip = world.vip();
+        assert_eq!((vip.holder, vip.holders), (Some(name("d2")), names(&["d2", "d1"])));
+        assert_eq!((vip.epoch, vip.held_ms), (Some(epoch), Some(NOW_MS - since)));
+        assert_eq!(
+            world.problems(),
+            ["VIP group front is active on more than one node: d2, d1: check that these directors can reach each other"]
+        );
+    }
+}
+
+#[test]
+fn holder_clock_ahead_gives_zero_duration() {
+    let mut world = World::well();
+    world.holds("d1", 1, NOW_MS + 1);
+    assert_eq!(world.vip().held_ms, Some(0));
+}
+
+#[test]
+fn unreachable_nodes_claim_is_ignored() {
+    let mut world = World::well();
+    world.holds("d2", 9, 9_000);
+    world.node("d2").live = false;
+    assert_eq!((world.vip().holder, world.vip().holders), (Some(name("d1")), names(&["d1"])));
+    assert_eq!(world.problems(), ["node d2 is unreachable: check the machine, its agent and the network"]);
+    world.node("d1").live = false;
+    let vip = world.vip();
+    assert_eq!((vip.holder, vip.holders, vip.epoch, vip.held_ms), (None, names(&[]), None, None));
+    let unheld = "VIP group front has no active director: no quorum (d1, d2 unreachable); d1: unreachable; d2: unreachable: see `lvs-agent explain front`";
+    assert_eq!(
+        world.problems(),
+        [
+            "node d1 is unreachable: check the machine, its agent and the network",
+            "node d2 is unreachable: check the machine, its agent and the network",
+            unheld
+        ]
+    );
+}
+
+#[test]
+fn non_members_claim_is_ignored() {
+    let mut world = World::well();
+    world.holds("stranger", 9, 9_000);
+    world.node("stranger").live = true;
+    assert_eq!(world.vip().holders, names(&["d1"]));
+    assert_eq!(world.problems(), [""; 0]);
+}
+
+#[test]
+fn released_vip_has_no_holder() {
+    let mut world = World::well();
+    world.node("d1").holding.insert(name("front"), Holding::NotHeld);
+    assert_eq!(world.vip().holder, None);
+    let why = "d1: requesting the lease; d2: no report yet";
+    assert_eq!(world.vip().why_unheld.as_deref(), Some(why));
+    assert_eq!(world.problems(), [format!("VIP group front has no active director: {why}: see `lvs-agent explain front`")]);
+}
+
+#[test]
+fn oversized_gossip_is_a_problem() {
+    let mut world = World::well();
+    world.node("d2").is_overgrown = true;
+    let [problem] = &world.problems()[..] else { panic!("{:?}", world.problems()) };
+    assert!(problem.starts_with("node d2 gossips more health results than other nodes can accept"), "{problem}");
+}
+
+#[test]
+fn member_never_seen_is_unreachable() {
+    let mut world = World::well();
+    world.state.apply(&joined("w1", 31, Role::Witness)).unwrap();
+    let status = world.status();
+    let node = status.nodes.iter().find(|node| node.name.as_str() == "w1").unwrap();
+    assert_eq!((node.reachable, node.version.as_deref(), node.revision), (false, None, 0));
+    assert_eq!(status.problems, ["node w1 is unreachable: check the machine, its agent and the network"]);
+}
+
+#[test]
+fn missing_vip_on_real_server_shows_the_cause() {
+    let mut world = World::well();
+    world.places("r2", Err("arp_ignore is read-only".to_owned()));
+    let missing = |why: &str| vec![MissingVip { node: name("r2"), why: why.to_owned() }];
+    assert_eq!((world.vip().in_place, world.vip().missing), (names(&["r1"]), missing("arp_ignore is read-only")));
+    assert_eq!(
+        world.problems(),
+        ["VIP group front is not configured on real server r2: arp_ignore is read-only: run `lvs-agent verify --node r2`"]
+    );
+    world.node("r2").in_place.clear();
+    assert_eq!(world.vip().missing, missing("not yet reported by its agent"));
+}
+
+#[test]
+fn only_the_groups_agents_need_the_vip() {
+    let mut world = World::well();
+    world.node("r2").in_place.clear();
+    server_of(&mut world.state.rules, "r2").agentless = true;
+    assert_eq!((world.vip().in_place, world.vip().missing), (names(&["r1"]), Vec::new()));
+    // No member is at this address.
+    let r2 = server_of(&mut world.state.rules, "r2");
+    (r2.agentless, r2.address) = (false, host(99));
+    assert_eq!((world.vip().in_place, world.vip().missing), (names(&["r1"]), Vec::new()));
+    service(&mut world.state.rules).vip = name("back");
+    assert_eq!((world.vip().in_place, world.vip().missing), (names(&[]), Vec::new()));
+}
+
+#[test]
+fn quorum_loss_is_a_problem() {
+    let mut world = World::well();
+    (world.raft.quorum, world.raft.leader) = (false, None);
+    let status = world.status();
+    let cluster = status.cluster.unwrap();
+    assert_eq!((cluster.quorum, cluster.leader), (false, None));
+    assert_eq!(
+        status.problems,
+        [
+            "no quorum: configuration and health states are frozen, but forwarding continues: restore a majority of the voters, or run `lvs-agent recover` on a director if they are permanently lost"
+        ]
+    );
+}
+
+#[test]
+fn reconcile_error_is_a_problem() {
+    let mut world = World::well();
+    world.report.error = Some("ip_vs is not loaded".to_owned());
+    let found = |world: &World| {
+        world.look(super::conditions::node::kernel_problem).map(|problem| (problem.to_string(), problem.severity()))
+    };
+    assert_eq!(found(&world), Some(("ip_vs is not loaded".to_owned(), Severity::Warning)));
+    world.report.error = None;
+    assert_eq!(found(&world), None);
+}
+
+#[test]
+fn informational_guard_condition_is_a_note() {
+    let mut world = World::well();
+    let before = world.status().notes;
+    let note = lvs_vip::guard::GuardProblem::VrrpOtherId { interface: "eth0".to_owned(), vrid: 53, router: [10, 0, 0, 10].into() };
+    world.posted = vec![Condition::local(&note, &name("d1"), 0)];
+    let status = world.status();
+    assert_eq!((status.notes, status.problems), ([before, vec![world.posted[0].to_string()]].concat(), Vec::new()));
+}
+
+#[test]
+fn missing_director_is_a_problem() {
+    let mut world = World::well();
+    // No current log entry can produce this state.
+    world.state.nodes.retain(|_, node| !node.roles.has(Role::Director));
+    assert_eq!(
+        world.problems(),
+        [
+            "no node has the director role: join a director, or see `lvs-agent node set-roles --help`",
+            "VIP group front has no active director: no node has the director role: see `lvs-agent explain front`"
+        ]
+    );
+}
+
+#[test]
+fn untrusted_node_is_told_how_to_rejoin() {
+    let mut world = World::well();
+    world.raft.untrusted = Some("192.0.2.1:7400: no tls connection".to_owned());
+    let [problem] = &world.problems()[..] else { panic!("{:?}", world.problems()) };
+    assert!(problem.contains("`lvs-agent join SEED --token T` here, which keeps its data"), "{problem}");
+    assert!(problem.contains("`lvs-agent leave --force`"), "{problem}");
+    world.raft.refused = Some("n1 was removed".to_owned());
+    assert_eq!(
+        world.problems(),
+        ["n1 was removed: `lvs-agent node list` on a director shows the members"],
+        "a known removal replaces the guess"
+    );
+}
+
+#[test]
+fn rotation_names_the_nodes_it_waits_for() {
+    let mut world = World::well();
+    let rotating = |world: &World| world.status().cluster.unwrap().security.rotating;
+    assert_eq!(rotating(&world), None);
+    world.state.apply(&Command::Security(SecurityChange::KeyAdded { key: Secret::new([2; 32]), departures: None })).unwrap();
+    let has_new_key = |world: &mut World, node: &str| {
+        world.node(node).facts.as_mut().unwrap().holds.keys = [KeyId(1), KeyId(2)].into();
+    };
+    has_new_key(&mut world, "d1");
+    has_new_key(&mut world, "r1");
+    assert_eq!(rotating(&world).unwrap(), "gossip key k2 is being distributed, waiting for d2, r2");
+    has_new_key(&mut world, "d2");
+    world.node("r2").live = false;
+    assert_eq!(rotating(&world).unwrap(), "gossip key k2 is being distributed", "unreachable nodes are not waited for");
+}
+
+#[test]
+fn renewal_errors_and_lost_ca_keys_are_problems() {
+    let mut world = World::well();
+    world.posted = vec![Condition::local(&LocalProblem::RenewalFailed("no new certificate".to_owned()), &name("d1"), 0)];
+    let (issuing, next) = (Fingerprint([1; 32]), Fingerprint([2; 32]));
+    world.state.security.authorities.issuing = Some(issuing);
+    assert_eq!(
+        world.problems(),
+        ["no new certificate: the agent retries; see `journalctl -u lvs-agent`"],
+        "no node has reported its keys yet"
+    );
+    let says = |world: &mut World, signs: &[Fingerprint]| {
+        let holds = &mut world.node("d1").facts.as_mut().unwrap().holds;
+        holds.keys = [KeyId(1)].into();
+        holds.signs = signs.iter().copied().collect();
+    };
+    says(&mut world, &[issuing]);
+    assert_eq!(world.problems().len(), 1);
+    says(&mut world, &[]);
+    assert!(world.problems()[0].contains("run `lvs-agent ca rotate` on a director while certificates are valid"));
+    world.state.security.authorities.upcoming = Some(next);
+    assert!(world.problems()[1].contains("the key of the upcoming CA"));
+    says(&mut world, &[next]);
+    assert_eq!(world.problems().len(), 1, "the rotation fixes it");
+}

@@ -1,0 +1,112 @@
+//! Codes, severities and start times of conditions, and the health that follows from them.
+
+use super::*;
+use lvs_api::status::Health;
+use lvs_model::{Floor, Scope, Weight};
+use lvs_dataplane::reconcile::OutReason;
+
+impl World {
+    /// The warnings and critical conditions, as `severity code subject`.
+    fn alarms(&self) -> Vec<String> {
+        let conditions = self.status().conditions.into_iter().filter(|condition| condition.severity > Severity::Info);
+        conditions.map(|condition| format!("{} {} {}", condition.severity, condition.code, condition.subject)).collect()
+    }
+
+    /// Pretends that the current conditions were first seen `ms` ago.
+    fn lasts(&mut self, ms: u64) {
+        self.start_times = self.status().conditions.iter().map(|condition| (condition.key(), NOW_MS - ms)).collect();
+    }
+}
+
+#[test]
+fn healthy_cluster_is_ok() {
+    let world = World::well();
+    assert_eq!((world.status().health, world.alarms()), (Health::Ok, Vec::new()));
+}
+
+#[test]
+fn down_server_is_a_warning_but_no_line_of_problems() {
+    let mut world = World::well();
+    world.judges("r1", Verdict::Down);
+    assert_eq!(world.alarms(), ["warning server_down http/r1"]);
+    assert_eq!((world.status().health, world.status().problems), (Health::Warning, Vec::new()));
+}
+
+#[test]
+fn dead_pool_is_critical_with_and_without_a_floor() {
+    for floor in [0, 1] {
+        let mut world = World::well();
+        service(&mut world.state.rules).when_down.floor = Some(Floor::Servers(floor));
+        ["r1", "r2"].into_iter().for_each(|server| world.judges(server, Verdict::Down));
+        assert_eq!(world.alarms(), ["critical service_down http", "warning server_down http/r1", "warning server_down http/r2"]);
+        let status = world.status();
+        assert_eq!((status.health, status.problems.len(), status.counts.servers_in), (Health::Critical, 1, floor as usize));
+    }
+}
+
+#[test]
+fn dead_server_kept_beside_a_healthy_one_is_critical() {
+    let mut world = World::well();
+    service(&mut world.state.rules).when_down.floor = Some(Floor::Servers(2));
+    world.judges("r1", Verdict::Down);
+    assert_eq!(world.alarms()[0], "critical dead_server_in_pool http");
+}
+
+#[test]
+fn pool_without_weight_is_critical() {
+    let mut world = World::well();
+    ["r1", "r2"].into_iter().for_each(|server| server_of(&mut world.state.rules, server).weight = Weight(0));
+    assert_eq!(world.alarms(), ["critical service_down http"]);
+}
+
+#[test]
+fn path_fault_is_critical_only_on_the_holder() {
+    let mut world = World::well();
+    ["r1", "r2"].into_iter().for_each(|server| world.decides(server, Presence::Out(OutReason::PathFault(String::new()))));
+    assert_eq!(world.alarms(), ["critical service_down http"]);
+    world.node("d1").holding.clear();
+    world.holds("d2", 2, 5_000);
+    assert_eq!(world.alarms(), [""; 0]);
+}
+
+#[test]
+fn failover_is_critical_only_once_it_lasts() {
+    let mut world = World::well();
+    world.node("d1").holding.clear();
+    world.raft.quorum = false;
+    world.lasts(2_000);
+    assert_eq!((world.alarms(), world.status().problems.len()), (Vec::new(), 2));
+    world.lasts(5_000);
+    assert_eq!(world.alarms(), ["critical no_quorum cluster", "critical vip_unheld front"]);
+    assert_eq!(world.status().conditions[0].since_unix_ms, NOW_MS - 5_000);
+}
+
+#[test]
+fn condition_of_another_node_counts_while_it_is_reachable() {
+    let mut world = World::well();
+    world.node("d2").conditions = vec![Condition {
+        code: "of_a_later_release".to_owned(),
+        severity: Severity::Critical,
+        scope: Scope::Node,
+        subject: "d2".to_owned(),
+        node: Some(name("d2")),
+        since_unix_ms: 7,
+        message: "sample problem".to_owned(),
+        fix: "sample fix".to_owned(),
+        advice: false,
+    }];
+    assert_eq!(
+        (world.status().health, world.status().problems),
+        (Health::Critical, vec!["on d2: sample problem: sample fix".to_owned()])
+    );
+    world.node("d2").live = false;
+    assert_eq!(world.alarms(), ["warning node_unreachable d2"]);
+}
+
+#[test]
+fn summary_has_the_conditions_of_the_full_status() {
+    let mut world = World::well();
+    ["r1", "r2"].into_iter().for_each(|server| world.judges(server, Verdict::Down));
+    let summary = world.look(summary);
+    assert_eq!((summary.conditions, summary.services.len()), (world.status().conditions, 0));
+}

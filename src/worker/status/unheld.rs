@@ -1,0 +1,69 @@
+//! Explains why a VIP group has no holder, and which directors could take it over.
+
+use super::StatusInput;
+use lvs_cluster::gossip::ClusterView;
+use lvs_model::{Holding, NodeName, VipGroup, state::ClusterState};
+use std::collections::BTreeMap;
+
+/// Maximum directors named in one line.
+const NAMED: usize = 8;
+
+/// One line that explains, per director, why no node holds the group.
+pub(super) fn why(sources: &StatusInput<'_>, group: &VipGroup) -> String {
+    let StatusInput { state, raft, .. } = sources;
+    let directors: Vec<&NodeName> = state.directors().map(|node| &node.name).collect();
+    if directors.is_empty() {
+        return "no node has the director role".to_owned();
+    }
+    let silent = raft.voters.iter().filter_map(|id| state.node_by_id(*id)).filter(|node| !is_heard(sources, &node.name));
+    let silent: Vec<String> = silent.map(|node| node.name.to_string()).collect();
+    let no_majority = group.vrrp.is_none() && !raft.voters.is_empty() && silent.len() * 2 >= raft.voters.len();
+    let voters = no_majority.then(|| format!("no quorum ({} unreachable)", cut(&silent, ", ")));
+    let each: Vec<String> =
+        directors.iter().map(|director| format!("{director}: {}", of_director(sources, director, group))).collect();
+    voters.into_iter().chain([cut(&each, "; ")]).collect::<Vec<_>>().join("; ")
+}
+
+/// The directors that could take the group now.
+pub(super) fn could_hold(state: &ClusterState, view: &ClusterView, group: &VipGroup) -> Vec<NodeName> {
+    let could = |name: &NodeName| {
+        view.nodes.get(name).is_some_and(|node| {
+            let in_service = node.live && node.facts.as_ref().is_some_and(|facts| !facts.withdrawn);
+            // A director that has just started has not reported on the group yet.
+            let free = matches!(node.holding.get(&group.name), Some(Holding::NotHeld | Holding::Backup { .. }));
+            in_service && free && !node.obstacles.contains_key(&group.name)
+        })
+    };
+    state.directors().map(|node| &node.name).filter(|name| could(name)).cloned().collect()
+}
+
+/// The directors that neither hold the group nor could take it, each with the reason.
+pub(super) fn cannot_hold(sources: &StatusInput<'_>, group: &VipGroup, could_hold: &[NodeName]) -> BTreeMap<NodeName, String> {
+    let holds = |name: &NodeName| is_heard(sources, name) && sources.view.holds(name, &group.name);
+    let directors = sources.state.directors().map(|node| &node.name);
+    // `could_hold` is sorted by name.
+    let others = directors.filter(|name| could_hold.binary_search(name).is_err() && !holds(name));
+    others.map(|name| (name.clone(), of_director(sources, name, group))).collect()
+}
+
+fn is_heard(sources: &StatusInput<'_>, name: &NodeName) -> bool {
+    sources.view.nodes.get(name).is_some_and(|node| node.live)
+}
+
+pub(super) fn of_director(sources: &StatusInput<'_>, director: &NodeName, group: &VipGroup) -> String {
+    let Some(node) = sources.view.nodes.get(director).filter(|node| node.live) else { return "unreachable".to_owned() };
+    match (node.holding.get(&group.name), node.obstacles.get(&group.name)) {
+        (_, Some(why)) => why.clone(),
+        (Some(Holding::Held { .. } | Holding::Fallback { .. } | Holding::Master { .. }), None) => "has just taken over".to_owned(),
+        (Some(Holding::Backup { .. }), None) => "BACKUP, no MASTER seen yet".to_owned(),
+        (Some(Holding::NotHeld), None) if group.vrrp.is_some() => "VRRP not started yet".to_owned(),
+        (Some(Holding::NotHeld), None) => "requesting the lease".to_owned(),
+        (None, None) => "no report yet".to_owned(),
+    }
+}
+
+fn cut(words: &[String], between: &str) -> String {
+    let more = words.len().saturating_sub(NAMED);
+    let shown = words[..words.len() - more].join(between);
+    if more == 0 { shown } else { format!("{shown}{between}and {more} more") }
+}

@@ -1,0 +1,41 @@
+//! The progress of an upgrade, and the nodes that block finishing it.
+
+use super::conditions::note::Note;
+use lvs_api::{NodeVersion, UpgradeStatus};
+use lvs_cluster::gossip::{ClusterView, NodeView};
+use lvs_model::{Level, NodeName, state::ClusterState};
+
+/// Every member counts, since non-voters apply the log too.
+pub fn status(state: &ClusterState, view: &ClusterView) -> UpgradeStatus {
+    let target = Level::MAX.max(state.level);
+    let node = |name: &NodeName| {
+        let heard = view.nodes.get(name);
+        let facts = heard.and_then(|node| node.facts.as_ref());
+        NodeVersion {
+            name: name.clone(),
+            reachable: heard.is_some_and(|node| node.live),
+            version: facts.map(|facts| facts.version.clone()),
+            commit: facts.and_then(|facts| facts.build.commit.clone()),
+            max_level: facts.map(|facts| facts.build.max_level),
+            blocks: obstacle(name, heard, target).filter(|_| state.level < target),
+        }
+    };
+    UpgradeStatus { level: state.level, max_level: target, nodes: state.nodes.keys().map(node).collect() }
+}
+
+fn obstacle(name: &NodeName, heard: Option<&NodeView>, target: Level) -> Option<String> {
+    let Some(facts) = heard.filter(|node| node.live).and_then(|node| node.facts.as_ref()) else {
+        return Some(format!("{name} is unreachable: bring it back, or run `lvs-agent node remove {name}`"));
+    };
+    match &facts.build.old_guard {
+        _ if facts.build.max_level >= target => None,
+        Some(guard) => Some(format!("the guard of {name} still runs version {guard}: run `lvs-agent restart` there")),
+        None => Some(format!("{name} runs version {}: upgrade lvs-agent there", facts.version)),
+    }
+}
+
+/// A reminder, once nothing blocks finishing the upgrade.
+pub(super) fn note(state: &ClusterState, view: &ClusterView) -> Option<Note> {
+    let is_ready = || status(state, view).nodes.iter().all(|node| node.blocks.is_none());
+    (state.level < Level::MAX && !state.nodes.is_empty() && is_ready()).then_some(Note::UpgradeUnfinished(Level::MAX))
+}

@@ -1,0 +1,36 @@
+//! The status of a VIP group that uses VRRP.
+
+use super::StatusInput;
+use lvs_api::status::{VrrpRouterStatus, VrrpState, VrrpStatus};
+use lvs_model::{Holding, VipGroup, VrrpProtocol};
+use std::net::IpAddr;
+
+/// The VRRP states of the reachable members; `None` if the group uses a lease.
+pub(super) fn status(sources: &StatusInput<'_>, group: &VipGroup) -> Option<VrrpStatus> {
+    let instance = group.vrrp.as_ref()?;
+    let heard = sources.view.nodes.iter().filter(|(name, node)| node.live && sources.state.nodes.contains_key(*name));
+    let (mut routers, mut heard_by_backups) = (Vec::new(), None::<IpAddr>);
+    for (name, node) in heard {
+        let (state, priority) = match node.holding.get(&group.name) {
+            Some(Holding::Master { priority, .. }) => (VrrpState::Master, *priority),
+            Some(Holding::Backup { priority, master }) => {
+                heard_by_backups = heard_by_backups.or(*master);
+                (VrrpState::Backup, *priority)
+            }
+            Some(Holding::Held { .. } | Holding::Fallback { .. } | Holding::NotHeld) | None => continue,
+        };
+        routers.push(VrrpRouterStatus { node: name.clone(), state, priority });
+    }
+    let is_ours = routers.iter().any(|router| router.state == VrrpState::Master);
+    let version = match instance.protocol {
+        VrrpProtocol::V2 { .. } => 2,
+        VrrpProtocol::V3 { .. } => 3,
+    };
+    Some(VrrpStatus {
+        vrid: instance.vrid,
+        version,
+        sync: instance.sync.clone(),
+        routers,
+        other_master: heard_by_backups.filter(|_| !is_ours),
+    })
+}

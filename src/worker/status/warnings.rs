@@ -1,0 +1,330 @@
+//! Warns about parts of a configuration that do not match the cluster, as far as this node knows.
+//!
+//! Nothing is reported about nodes whose state is unknown. The agent evaluates `--strict` together
+//! with the change, since the cluster may change between a client's `plan` and `apply`.
+
+use lvs_model::config::mysql_port;
+use lvs_model::state::LOOKED_AT;
+use lvs_model::{config::closest, Check, CheckKind, ForwardMethod, Holding, NodeName, NodeNetwork, NodeRecord, Preference, ProbeAddress, RealServer, Role, Service, ServiceName, VipGroup, ipvs::TIMEOUTS, state::{ClusterState, MissingInterface, RuleSet, Warning}, verdict::{Observed, check_address, observers}};
+use lvs_cluster::gossip::{ClusterView, NodeView};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+};
+
+mod kernel_limits;
+
+/// Everything that an operator should review before applying `rules`, VIP groups first.
+pub fn warnings(rules: &RuleSet, state: &ClusterState, view: &ClusterView) -> Vec<Warning> {
+    let known = WarningInput { state, view, one_interface: rules.is_on_one_interface() };
+    let mut found = Vec::new();
+    for group in rules.vips.values() {
+        found.extend(known.named_directors(group));
+        found.extend(group.interfaces().into_iter().filter_map(|interface| known.interface(group, interface)));
+        found.extend(group.addresses.iter().filter_map(|address| known.host(group, *address)));
+        found.extend(group.places().filter_map(|(interface, address)| known.outside(group, interface, address)));
+    }
+    found.extend(known.unsynchronised(rules));
+    found.extend(known.modules(rules));
+    found.extend(known.sysctls(rules));
+    found.extend(known.scripts(rules));
+    found.extend(known.interfaces(rules));
+    found.extend(known.addresses(rules));
+    found.extend(known.narrow_tunnels(rules));
+    found.extend(known.kernel_limits(rules));
+    found.extend(mysql_port::bare_checks(rules));
+    found.extend(rules.targets().filter(|(_, _, server)| !server.agentless).filter_map(|(target, _, server)| {
+        match state.node_of(server) {
+            None => Some(Warning::ServerIsNoMember { service: target.service, server: target.server, address: server.address }),
+            Some(node) if !node.roles.has(Role::RealServer) => Some(Warning::ServerHasOtherRoles {
+                service: target.service,
+                server: target.server,
+                node: node.name.clone(),
+                roles: node.roles.clone(),
+            }),
+            Some(_) => None,
+        }
+    }));
+    found
+}
+
+/// The holder of a group, according to the reachable nodes.
+pub fn holder<'a>(state: &ClusterState, view: &'a ClusterView, group: &VipGroup) -> Option<&'a NodeName> {
+    let members = view.nodes.iter().filter(|(name, node)| node.live && state.nodes.contains_key(*name));
+    let claims = members.filter_map(|(name, node)| match node.holding.get(&group.name)? {
+        Holding::Held { epoch, since_unix_ms } => Some((*epoch, *since_unix_ms, name)),
+        Holding::Fallback { since_unix_ms } | Holding::Master { since_unix_ms, .. } => Some((0, *since_unix_ms, name)),
+        Holding::Backup { .. } | Holding::NotHeld => None,
+    });
+    // The latest claim wins: the new holder's gossip may arrive before the former holder's.
+    claims.max().map(|(_, _, name)| name)
+}
+
+struct WarningInput<'a> {
+    state: &'a ClusterState,
+    view: &'a ClusterView,
+    one_interface: bool,
+}
+
+impl<'a> WarningInput<'a> {
+    fn heard(&self, name: &NodeName) -> Option<&'a NodeView> {
+        self.view.nodes.get(name).filter(|node| node.live)
+    }
+
+    fn network(&self, name: &NodeName) -> Option<&'a NodeNetwork> {
+        self.heard(name)?.network.as_ref()
+    }
+
+    fn directors(&self) -> impl Iterator<Item = &'a NodeName> {
+        self.state.directors().map(|node| &node.name)
+    }
+
+    fn interface(&self, group: &VipGroup, called: &str) -> Option<Warning> {
+        let directors = self.directors().filter(|name| group.preference.allows(name));
+        let (mut lacking, mut unknown, mut having) = (Vec::new(), Vec::new(), false);
+        for name in directors {
+            let Some(network) = self.network(name) else {
+                unknown.push(name.clone());
+                continue;
+            };
+            let interface = network.places(called, self.one_interface);
+            if network.lacks(interface) {
+                lacking.push(MissingInterface {
+                    node: name.clone(),
+                    interface: interface.to_owned(),
+                    configured: interface != called,
+                    has: network.interfaces.iter().filter(|name| *name != "lo").cloned().collect(),
+                });
+            } else {
+                having = true;
+            }
+        }
+        if lacking.is_empty() {
+            return None;
+        }
+        let holder = holder(self.state, self.view, group).filter(|holder| lacking.iter().any(|lacks| lacks.node == **holder));
+        let (vip, holder, directors) = (group.name.clone(), holder.cloned(), lacking);
+        Some(if having {
+            Warning::SomeDirectorsLackInterface { vip, holder, directors }
+        } else {
+            Warning::NoDirectorHasInterface { vip, holder, directors, unknown }
+        })
+    }
+
+    fn named_directors(&self, group: &VipGroup) -> Option<Warning> {
+        let directs = |name: &NodeName| self.state.is_director(name);
+        let Preference { prefer, only, .. } = &group.preference;
+        let named: BTreeSet<&NodeName> = prefer.iter().chain(only).filter(|name| !directs(name)).collect();
+        let nobody = !only.is_empty() && !only.iter().any(directs);
+        let nodes: Vec<NodeName> = named.into_iter().cloned().collect();
+        (!nodes.is_empty()).then(|| Warning::VipNamesNoDirectors { vip: group.name.clone(), nodes, nobody })
+    }
+
+    /// Warns of a VIP outside its interface's networks. One reachable director is enough, since all
+    /// are on the same networks.
+    fn outside(&self, group: &VipGroup, called: &str, address: IpAddr) -> Option<Warning> {
+        let (node, interface, lan) = self.directors().find_map(|name| {
+            let heard = self.heard(name)?;
+            let interface = heard.network.as_ref()?.places(called, self.one_interface);
+            Some((name, interface, heard.neighbours.lans.get(interface)?))
+        })?;
+        let networks = lan.networks.iter().filter(|network| network.address.is_ipv4() == address.is_ipv4());
+        (!lan.networks.iter().any(|network| network.contains(address))).then(|| Warning::VipIsOutside {
+            vip: group.name.clone(),
+            address,
+            node: node.clone(),
+            interface: interface.to_owned(),
+            networks: networks.map(ToString::to_string).collect(),
+        })
+    }
+
+    /// Warns of directors that would sync over the interface with their agent's address, but have
+    /// no such interface.
+    fn unsynchronised(&self, rules: &RuleSet) -> Option<Warning> {
+        rules.ipvs.sync.as_ref().filter(|sync| sync.interface.is_none())?;
+        let has_none = |name: &&NodeName| self.network(name).is_some_and(|network| network.off_network);
+        let nodes: Vec<NodeName> = self.directors().filter(has_none).cloned().collect();
+        (!nodes.is_empty()).then_some(Warning::DirectorsLackSyncInterface { nodes })
+    }
+
+    /// Warns of missing kernel modules: schedulers and persistence engines on directors, tunnels on
+    /// real servers.
+    fn modules(&self, rules: &RuleSet) -> Vec<Warning> {
+        let mut lacking = BTreeMap::<String, (&ServiceName, BTreeSet<&NodeName>)>::new();
+        let mut note = |module: String, service, node| {
+            let missing = self.network(node).map(|network| &network.missing_modules);
+            if missing.is_some_and(|missing| missing.contains(&module)) {
+                lacking.entry(module).or_insert_with(|| (service, BTreeSet::new())).1.insert(node);
+            }
+        };
+        for service in rules.services.values() {
+            for node in self.directors() {
+                note(service.scheduler.module(), &service.name, node);
+                if let Some(engine) = service.persistence.as_ref().and_then(|persistence| persistence.engine.as_ref()) {
+                    note(engine.module(), &service.name, node);
+                }
+            }
+            for server in service.servers.values().filter(|server| !server.agentless) {
+                if let (ForwardMethod::Tun(tunnel), Some(node)) = (server.forward, self.state.node_of(server)) {
+                    let vips = rules.addresses_of(service).into_iter().filter(|vip| server.is_reached_for(vip));
+                    let needed: BTreeSet<_> = vips.flat_map(|vip| tunnel.modules(vip, server.address)).collect();
+                    needed.into_iter().for_each(|module| note(module.to_owned(), &service.name, &node.name));
+                }
+            }
+        }
+        let warning = |(module, (service, nodes)): (String, (&ServiceName, BTreeSet<&NodeName>))| Warning::NodesLackModule {
+            module,
+            service: service.clone(),
+            nodes: nodes.into_iter().cloned().collect(),
+        };
+        lacking.into_iter().map(warning).collect()
+    }
+
+    /// Warns of sysctls that a director's kernel lacks, and of settings for unknown directors.
+    fn sysctls(&self, rules: &RuleSet) -> Vec<Warning> {
+        let mut lacking = BTreeMap::<String, (Option<String>, Vec<NodeName>)>::new();
+        for node in self.directors() {
+            let present = self.network(node).map(|network| &network.ipvs_sysctls);
+            let Some(present) = present.filter(|names| !names.is_empty()) else { continue };
+            let chosen = rules.ipvs.of(Some(node)).into_keys().filter(|name| !TIMEOUTS.contains(&name.as_str()));
+            for name in chosen.filter(|name| !present.contains(name)) {
+                let near = closest(&name, present.iter().map(String::as_str)).map(str::to_owned);
+                lacking.entry(name).or_insert((near, Vec::new())).1.push(node.clone());
+            }
+        }
+        let lacking = lacking.into_iter().map(|(sysctl, (near, nodes))| Warning::DirectorsLackSysctl { sysctl, near, nodes });
+        let strangers = rules.ipvs.nodes.keys().filter(|node| !self.state.is_director(node)).map(|node| {
+            let near = closest(node.as_str(), self.directors().map(NodeName::as_str)).map(str::to_owned);
+            Warning::IpvsNamesNoDirector { node: node.clone(), near }
+        });
+        lacking.chain(strangers).collect()
+    }
+
+    /// Warns of tunnelled servers whose MTU is below a director's. One warning per node is enough.
+    fn narrow_tunnels(&self, rules: &RuleSet) -> Vec<Warning> {
+        let mtu = |name: &NodeName| self.network(name)?.mtu;
+        let Some((directors_mtu, director)) = self.directors().filter_map(|name| Some((mtu(name)?, name))).max() else {
+            return Vec::new();
+        };
+        let mut told = BTreeSet::new();
+        let narrow = rules.targets().filter_map(|(target, _, server)| {
+            let node = &self.state.node_of(server).filter(|_| matches!(server.forward, ForwardMethod::Tun(_)))?.name;
+            let mtu = mtu(node).filter(|mtu| *mtu < directors_mtu && told.insert(node))?;
+            let (node, director) = (node.clone(), director.clone());
+            Some(Warning::TunnelIsNarrow { service: target.service, server: target.server, node, mtu, director, directors_mtu })
+        });
+        narrow.collect()
+    }
+
+    /// Warns of observers whose agent.toml does not allow scripts. Checks only the first services
+    /// and servers.
+    fn scripts(&self, rules: &RuleSet) -> Vec<Warning> {
+        let lacks =
+            |node: &&NodeName| self.heard(node).and_then(|node| node.facts.as_ref()).is_some_and(|facts| facts.lacks_scripts);
+        let unable: BTreeSet<NodeName> = self.state.nodes.keys().filter(lacks).cloned().collect();
+        let live = self.view.live();
+        let is_script = |check: &Check| matches!(check.kind, CheckKind::Script { .. });
+        let by_script = |service: &&Service| service.all_checks().any(is_script);
+        let services = rules.services.values().map(|service| &**service).filter(|_| !unable.is_empty()).filter(by_script);
+        let warning = |service: &Service| {
+            let (mut nodes, mut decided) = (BTreeSet::new(), true);
+            for server in service.servers.values().filter(|server| service.checks_of(server).any(is_script)).take(LOOKED_AT) {
+                let observed = Observed::of(self.state, rules, service, server);
+                let chosen = |unable: &BTreeSet<NodeName>| observers(&observed, &self.state.nodes, &live, unable);
+                let present = chosen(&unable);
+                decided &= !present.is_subset(&unable);
+                nodes.extend(chosen(&BTreeSet::new()).intersection(&unable).cloned());
+            }
+            let (service, nodes) = (service.name.clone(), nodes.into_iter().collect::<Vec<_>>());
+            (!nodes.is_empty()).then_some(Warning::ObserversLackScripts { service, nodes, decided })
+        };
+        services.take(LOOKED_AT).filter_map(warning).collect()
+    }
+
+    /// Warns of directors that lack a check's source interface. Missing files show up in the votes
+    /// instead.
+    fn interfaces(&self, rules: &RuleSet) -> Vec<Warning> {
+        let known: Vec<(&NodeName, &NodeNetwork)> =
+            self.directors().filter_map(|name| Some((name, self.network(name)?))).collect();
+        let warning = |service: &Service| {
+            let preference = rules.vips.get(&service.vip).map(|group| &group.preference);
+            // Other directors observe the service only occasionally, and can be replaced.
+            let observes = |name: &NodeName| preference.is_none_or(|preference| preference.allows(name));
+            let mut interfaces = service.all_checks().filter_map(|check| check.source.interface.as_ref());
+            interfaces.find_map(|interface| {
+                let lacking = known.iter().filter(|(name, network)| observes(name) && network.lacks(interface));
+                let nodes = lacking.map(|(name, _)| (*name).clone());
+                let (service, interface, nodes) = (service.name.clone(), interface.clone(), nodes.collect::<Vec<_>>());
+                (!nodes.is_empty()).then_some(Warning::ObserversLackInterface { service, interface, nodes })
+            })
+        };
+        rules.services.values().filter_map(|service| warning(service)).take(LOOKED_AT).collect()
+    }
+
+    /// Warns of observers without a source address for a check: one of the server's family, or the
+    /// one that the check names. A non-director counts only if no other node can replace it.
+    fn addresses(&self, rules: &RuleSet) -> Vec<Warning> {
+        let wanted: BTreeSet<ProbeAddress> = asked_from(rules).map(|(.., from)| from).collect();
+        let without = wanted.into_iter().map(|from| (from, self.without(&from))).filter(|(_, nodes)| !nodes.is_empty());
+        let without: BTreeMap<ProbeAddress, BTreeSet<NodeName>> = without.collect();
+        let live = self.view.live();
+        let concerned =
+            asked_from(rules).filter_map(|(service, server, from)| Some((service, server, from, without.get(&from)?)));
+        let mut lacking = BTreeMap::<(&ServiceName, ProbeAddress), BTreeSet<NodeName>>::new();
+        for (service, server, from, unable) in concerned.take(LOOKED_AT * LOOKED_AT) {
+            let observed = Observed::of(self.state, rules, service, server);
+            let chosen = observers(&observed, &self.state.nodes, &live, unable);
+            let directs = |name: &NodeName| {
+                observed.own != Some(name) && self.state.nodes.get(name).is_some_and(|node| observed.is_directed_by(node))
+            };
+            let missed = unable.iter().filter(|name| chosen.contains(*name) || directs(name));
+            lacking.entry((&service.name, from)).or_default().extend(missed.cloned());
+        }
+        let warning = |((service, from), nodes): ((&ServiceName, ProbeAddress), BTreeSet<NodeName>)| {
+            let from = match (from.prefix, from.address) {
+                (0, IpAddr::V4(_)) => "an IPv4 address".to_owned(),
+                (0, IpAddr::V6(_)) => "an IPv6 address".to_owned(),
+                _ => from.to_string(),
+            };
+            Warning::ObserversLackAddress { service: service.clone(), from, nodes: nodes.into_iter().collect() }
+        };
+        lacking.into_iter().filter(|(_, nodes)| !nodes.is_empty()).take(LOOKED_AT).map(warning).collect()
+    }
+
+    /// The members that are known to have no such address.
+    fn without(&self, from: &ProbeAddress) -> BTreeSet<NodeName> {
+        let lacks = |node: &&NodeRecord| {
+            !from.admits(node.addr.ip()) && self.network(&node.name).is_some_and(|network| network.lacks_address(from))
+        };
+        self.state.nodes.values().filter(lacks).map(|node| node.name.clone()).collect()
+    }
+
+    /// Warns of a VIP that is a member's address. Its registered address always counts; others only
+    /// while it is reachable.
+    fn host(&self, group: &VipGroup, address: IpAddr) -> Option<Warning> {
+        let registered = self.state.node_at(address).map(|node| &node.name);
+        let has = |name: &&NodeName| self.network(name).is_some_and(|network| network.addresses.contains(&address));
+        let node = registered.or_else(|| self.state.nodes.keys().find(has))?;
+        Some(Warning::VipIsAHostsAddress { vip: group.name.clone(), address, node: node.clone() })
+    }
+}
+
+/// The source of each server's probes: the address that its check names, or any of the server's
+/// family.
+fn asked_from(rules: &RuleSet) -> impl Iterator<Item = (&Service, &RealServer, ProbeAddress)> {
+    let services = rules.services.values().map(|service| &**service);
+    let servers = services.flat_map(|service| service.servers.values().map(move |server| (service, server)));
+    servers.flat_map(|(service, server)| {
+        let probes = service.checks_of(server).filter(|check| check.kind.is_exchange());
+        probes.map(move |check| {
+            let any = match check_address(service, server, check) {
+                SocketAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+                SocketAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+            };
+            (service, server, check.source.bind.unwrap_or(ProbeAddress { address: any, prefix: 0 }))
+        })
+    })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,32 @@
+//! Counts the open connections in this machine's IPVS.
+
+use lvs_base::{clock::{BootClock, Clock}, tasks::blocking};
+use lvs_dataplane::kernel::{DataPlaneError, io::connections};
+use lvs_model::VipName;
+use crate::verify::open::{OpenConnections, OpenCount};
+use std::{collections::BTreeMap, time::Duration};
+
+/// Kernels before 6.13 take a minute to list 100,000 connections, newer ones 0.1 s. A count is not
+/// worth a long wait.
+const WITHIN: Duration = Duration::from_secs(2);
+
+#[derive(Debug, thiserror::Error)]
+pub enum CountError {
+    #[error(transparent)]
+    Table(#[from] DataPlaneError),
+    #[error("the kernel takes longer than {} s to list its connections", WITHIN.as_secs())]
+    TooSlow,
+}
+
+/// Counts on another thread. Fails if the table cannot be read in time.
+pub async fn open_connections(mut count: OpenCount) -> Result<BTreeMap<VipName, OpenConnections>, CountError> {
+    let look = move || {
+        let until = BootClock.now() + WITHIN;
+        connections(|connection| {
+            count.take(&connection);
+            if BootClock.now() < until { Ok(()) } else { Err(CountError::TooSlow) }
+        })?;
+        Ok(count.into_groups())
+    };
+    blocking(look).await
+}

@@ -1,0 +1,125 @@
+//! Checks this node itself: its VIPs, its settings, and interference by other programs.
+
+use lvs_api::verification::Finding;
+use lvs_base::clock::BootInstant;
+use lvs_cluster::gossip::ClusterView;
+use lvs_dataplane::{kernel::io::address::{InstalledAddress, LOOPBACK}, reconcile::ReconcileReport};
+use lvs_model::{NodeName, VipGroup, host_prefix, state::ClusterState};
+use std::{collections::BTreeMap, net::IpAddr, time::Duration};
+
+/// Drift is reported for this long after it was last seen.
+const RECENT: Duration = Duration::from_secs(600);
+
+/// The state of this node.
+#[derive(Clone, Copy, Debug)]
+pub struct Machine<'a> {
+    pub me: &'a NodeName,
+    pub state: &'a ClusterState,
+    pub view: &'a ClusterView,
+    pub report: &'a ReconcileReport,
+    pub addresses: &'a [InstalledAddress],
+    pub withdrawn: bool,
+    pub now: BootInstant,
+}
+
+/// Returns the number of checks, and those that failed.
+pub fn judge(machine: &Machine<'_>) -> (usize, Vec<Finding>) {
+    let Machine { me, state, view, report, .. } = *machine;
+    let mut findings = Vec::new();
+    if machine.withdrawn {
+        findings.push(Finding::new(me, "the node is withdrawn", format!("`systemctl restart lvs-agent` on {me} puts it back in service")));
+        return (1, findings);
+    }
+    let log = || format!("see `journalctl -u lvs-agent` on {me}");
+    findings.extend(
+        report.error.iter().map(|error| Finding::new(me, format!("cannot program the kernel: {error}"), log())),
+    );
+    for (vip, why) in report.in_place.iter().filter_map(|(vip, word)| Some((vip, word.as_ref().err()?))) {
+        findings.push(Finding::new(me, format!("not ready to serve VIP group {vip}: {why}"), log()));
+    }
+    for drift in report.drifted.iter().filter(|drift| machine.now < drift.last + RECENT) {
+        let ago = (machine.now - drift.last).as_secs();
+        let what = format!(
+            "another program keeps changing the agent's settings ({} times, last {ago} s ago): found {}, had to {}",
+            drift.times, drift.found, drift.step
+        );
+        findings.push(Finding::new(
+            me,
+            what,
+            "find that program, for example a cron job, keepalived or a network manager, and stop it",
+        ));
+    }
+    let groups: BTreeMap<IpAddr, &VipGroup> =
+        state.rules.vips.values().flat_map(|group| group.addresses.iter().map(move |vip| (*vip, group))).collect();
+    for (vip, group) in &groups {
+        let holds = view.holds(me, &group.name);
+        let here: Vec<&InstalledAddress> = machine.addresses.iter().filter(|found| found.address == *vip).collect();
+        findings.extend(here.iter().filter_map(|found| misplaced(me, found, holds)));
+        if holds && here.iter().all(|found| found.interface == LOOPBACK) {
+            findings.push(Finding::new(
+                me,
+                format!("active for VIP group {}, but {vip} is on none of its interfaces", group.name),
+                log(),
+            ));
+        }
+    }
+    (2 + report.in_place.len() + groups.len(), findings)
+}
+
+fn misplaced(me: &NodeName, found: &InstalledAddress, holds: bool) -> Option<Finding> {
+    let InstalledAddress { interface, address, prefix, valid_lft, .. } = found;
+    let remove = format!("`ip address delete {address}/{prefix} dev {interface}` on {me}");
+    if !found.is_host() {
+        let what = format!("{address} is on {interface} as /{prefix}, which makes that whole network local");
+        return Some(Finding::new(me, what, format!("{remove}: the agent adds it as /{}", host_prefix(address))));
+    }
+    // An address with a lifetime is the guard's own, from a recent handover.
+    (interface != LOOPBACK && !holds && valid_lft.is_none()).then(|| {
+        Finding::new(
+            me,
+            format!("{address} is on {interface}, but this node is not its active director"),
+            format!("{remove}, and find out what added it"),
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use lvs_cluster::gossip::NodeView;
+    use lvs_model::{Holding, state::fixture::{cluster, host, name}};
+    use lvs_dataplane::reconcile::Drift;
+
+    fn on(interface: &str, prefix: u8) -> InstalledAddress {
+        InstalledAddress { interface: interface.to_owned(), index: 2, address: host(100), prefix, proto: None, valid_lft: None }
+    }
+
+    fn found(holds: bool, addresses: &[InstalledAddress], report: &ReconcileReport, now: BootInstant) -> Vec<String> {
+        let (state, mut view, me) = (cluster(), ClusterView::default(), name::<NodeName>("d1"));
+        let holding = if holds { Holding::Held { epoch: 1, since_unix_ms: 0 } } else { Holding::NotHeld };
+        view.nodes.insert(me.clone(), NodeView { holding: [(name("front"), holding)].into(), ..NodeView::default() });
+        let machine = Machine { me: &me, state: &state, view: &view, report, addresses, withdrawn: false, now };
+        judge(&machine).1.into_iter().map(|finding| finding.what).collect()
+    }
+
+    #[test]
+    fn vip_must_be_a_host_address_on_holder_or_lo() {
+        let (report, now) = (ReconcileReport::default(), BootInstant::default());
+        assert_eq!(found(true, &[on("eth0", 32)], &report, now), [""; 0]);
+        assert_eq!(found(false, &[on("lo", 32)], &report, now), [""; 0]);
+        assert!(found(true, &[on("lo", 32)], &report, now)[0].ends_with("is on none of its interfaces"));
+        assert_eq!(found(false, &[on("eth0", 32)], &report, now), ["192.0.2.100 is on eth0, but this node is not its active director"]);
+        let handed_over = InstalledAddress { valid_lft: Some(3), ..on("eth0", 32) };
+        assert_eq!(found(false, &[handed_over], &report, now), [""; 0]);
+        assert!(found(false, &[on("lo", 24)], &report, now)[0].starts_with("192.0.2.100 is on lo as /24"));
+    }
+
+    #[test]
+    fn only_recent_drift_is_reported() {
+        let drift = Drift { step: "add x".to_owned(), found: "nothing".to_owned(), times: 3, last: BootInstant::default() };
+        let report = ReconcileReport { drifted: vec![drift], ..ReconcileReport::default() };
+        let told = found(false, &[], &report, BootInstant::from_boot(Duration::from_secs(7)));
+        assert_eq!(told, ["another program keeps changing the agent's settings (3 times, last 7 s ago): found nothing, had to add x"]);
+        assert_eq!(found(false, &[], &report, BootInstant::from_boot(RECENT)), [""; 0]);
+    }
+}

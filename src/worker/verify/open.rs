@@ -1,0 +1,138 @@
+//! Counts a director's open connections per VIP group, with a fixed-size sample from which their
+//! overlap with another director's can be estimated.
+//!
+//! Counts alone would not do: the other director also has entries for closed connections, which
+//! would hide the missing ones.
+
+use lvs_dataplane::kernel::listing::Connection;
+use lvs_model::{VipGroup, VipName, verdict::stable_hash};
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
+
+/// The total sample size across all groups.
+const SAMPLED: usize = 8192;
+/// The minimum sample size per group.
+const LEAST_SAMPLED: usize = 64;
+/// Prefixes of the TCP and SCTP handshake states (`net/netfilter/ipvs/ip_vs_proto_tcp.c`,
+/// `ip_vs_proto_sctp.c`).
+const OPENING: [&str; 4] = ["SYN", "INIT", "COOKIE", "C-"];
+
+/// A director's connections to one VIP group.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct OpenConnections {
+    /// The number of established connections.
+    pub open: u64,
+    /// Connections in their handshake, which the kernel does not sync yet.
+    pub opening: u64,
+    /// The lowest hashes of the established connections.
+    sample: BTreeSet<u64>,
+}
+
+impl OpenConnections {
+    /// The number of these established connections that `other` has too. Estimated if the samples
+    /// are partial; `None` if their ranges do not overlap.
+    pub fn known_by(&self, other: &Self) -> Option<u64> {
+        if self.open == 0 {
+            return Some(0);
+        }
+        // A partial sample says nothing about hashes above its last.
+        let last = if count(other.sample.len()) == other.open { u64::MAX } else { *other.sample.last()? };
+        let compared = self.sample.range(..=last);
+        let known = compared.clone().filter(|number| other.sample.contains(*number)).count();
+        (self.open * count(known)).checked_div(count(compared.count()))
+    }
+}
+
+/// Accumulates the connection counts of VIP groups.
+#[derive(Clone, Debug)]
+pub struct OpenCount {
+    group_of: BTreeMap<IpAddr, VipName>,
+    groups: BTreeMap<VipName, OpenConnections>,
+    /// The sample size per group.
+    sampled: usize,
+}
+
+impl OpenCount {
+    pub fn of(vips: &BTreeMap<VipName, VipGroup>) -> Self {
+        let addresses =
+            |group: &VipGroup| group.addresses.iter().map(|address| (*address, group.name.clone())).collect::<Vec<_>>();
+        Self {
+            group_of: vips.values().flat_map(addresses).collect(),
+            groups: vips.keys().map(|group| (group.clone(), OpenConnections::default())).collect(),
+            sampled: (SAMPLED / vips.len().max(1)).max(LEAST_SAMPLED),
+        }
+    }
+
+    /// Counts one connection.
+    pub fn take(&mut self, connection: &Connection) {
+        let Connection { protocol, state, ends: [client, service, _], .. } = connection;
+        let group = self.group_of.get(&service.ip()).and_then(|group| self.groups.get_mut(group));
+        // An entry without a client port is a persistence template.
+        let Some(group) = group.filter(|_| client.port() != 0) else { return };
+        if state == "ESTABLISHED" {
+            group.open += 1;
+            group.sample.insert(stable_hash(format!("{protocol} {client} {service}").as_bytes()));
+            if group.sample.len() > self.sampled {
+                group.sample.pop_last();
+            }
+        } else if OPENING.iter().any(|begin| state.starts_with(begin)) {
+            group.opening += 1;
+        }
+    }
+
+    pub fn into_groups(self) -> BTreeMap<VipName, OpenConnections> {
+        self.groups
+    }
+}
+
+fn count(of: usize) -> u64 {
+    u64::try_from(of).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use lvs_model::state::fixture::{name, vip};
+
+    /// Counts connections from these client ports to the VIP group `web` at 192.0.2.100.
+    fn counted(ports: impl IntoIterator<Item = u16>, state: &str) -> OpenConnections {
+        let mut count = OpenCount::of(&[(name("web"), vip("web", 100))].into());
+        for port in ports {
+            for service in ["C0000264", "C0000265"] {
+                let line = format!("TCP 0A000009 {port:04X} {service} 0050 0A000015 0050 {state} 900");
+                count.take(&line.parse().unwrap());
+            }
+        }
+        count.into_groups().remove(&name("web")).unwrap()
+    }
+
+    #[test]
+    fn small_tables_are_compared_exactly() {
+        let here = counted(1000..1820, "ESTABLISHED");
+        assert_eq!((here.open, here.opening), (820, 0), "connections to another VIP are ignored");
+        assert_eq!(here.known_by(&counted((900..1500).chain(1502..1900), "ESTABLISHED")), Some(818));
+        assert_eq!(here.known_by(&OpenConnections::default()), Some(0));
+        assert_eq!(OpenConnections::default().known_by(&here), Some(0));
+    }
+
+    #[test]
+    fn large_tables_are_estimated_from_samples() {
+        let here = counted(1000..41_000, "ESTABLISHED");
+        assert_eq!((here.open, here.sample.len()), (40_000, SAMPLED));
+        assert_eq!(here.known_by(&here), Some(40_000));
+        let half = here.known_by(&counted(21_000..61_000, "ESTABLISHED")).unwrap();
+        assert!((18_000..22_000).contains(&half), "{half}");
+    }
+
+    #[test]
+    fn handshakes_count_separately_and_closed_do_not() {
+        let counts = |state| {
+            let counted = counted([1000, 1001, 0], state);
+            (counted.open, counted.opening)
+        };
+        assert_eq!(["SYN_RECV", "C-ECHOED", "FIN_WAIT", "ESTABLISHED"].map(counts), [(0, 2), (0, 2), (0, 0), (2, 0)]);
+    }
+}

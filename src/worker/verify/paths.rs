@@ -1,0 +1,233 @@
+//! Selects the real servers that a director probes for a VIP, and interprets the results.
+
+use lvs_api::verification::Finding;
+use lvs_health::path_probe::{asked_for, by, packets::AskedFor};
+use lvs_model::{ForwardMethod, NodeName, VipName, state::ClusterState};
+use lvs_dataplane::reconcile::{OutReason, Presence, ReconcileReport};
+use std::{collections::BTreeMap, net::IpAddr};
+
+/// Maximum servers probed across all services, so that the replies arrive within a second.
+const MOST: usize = 512;
+
+/// A forwarding path from this director to a real server.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Path {
+    /// The server's name for messages.
+    pub on: String,
+    pub server: IpAddr,
+    pub way: ForwardMethod,
+    /// The probe's destination: the VIP, with the service's first port for TCP. Under NAT, the
+    /// server's own address and port.
+    pub to: AskedFor,
+    /// No agent maintains its return path.
+    pub is_agentless: bool,
+    /// The server is down. The only question is whether a missing VIP is the cause.
+    pub is_down: bool,
+}
+
+/// The result of a path probe.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Seen {
+    /// The server accepts connections.
+    Answers,
+    Refuses,
+    /// No reply arrived.
+    Silence,
+    /// The server replies to short packets, but not to packets of this size.
+    TooLong(usize),
+    /// The server's address does not resolve on its network.
+    NoNeighbour,
+    /// This node could not send the probe, for this reason.
+    Unasked(String),
+}
+
+/// The paths to all servers that get traffic, or would if they were up, and the number of servers
+/// skipped. NAT paths are probed only where this node `holds` the VIP, since responses return only
+/// to the holder.
+pub fn paths(state: &ClusterState, report: &ReconcileReport, holds: impl Fn(&VipName) -> bool) -> (Vec<Path>, usize) {
+    let present: BTreeMap<_, _> = report.decisions.iter().map(|decision| (&decision.target, &decision.presence)).collect();
+    let (mut paths, mut left_out) = (Vec::new(), 0);
+    for (target, service, server) in state.rules.targets() {
+        let is_down = match present.get(&target) {
+            Some(Presence::In { .. } | Presence::Kept { .. } | Presence::Spared { .. }) => false,
+            Some(Presence::Out(OutReason::Down(_) | OutReason::PathFault(_))) if server.forward.needs_vip() => true,
+            Some(Presence::Out(_)) | None => continue,
+        };
+        let mut to = asked_for(state, service, server);
+        // An agent routes back only the service's own responses, and reports failures itself.
+        if to.is_empty() && server.forward == ForwardMethod::Nat && server.agentless {
+            to.push(AskedFor::Echo(server.address));
+        }
+        if to.is_empty() || (server.forward == ForwardMethod::Nat && !holds(&service.vip)) {
+            continue;
+        }
+        if paths.len() >= MOST {
+            left_out += 1;
+            continue;
+        }
+        let on =
+            state.node_of(server).map_or_else(|| format!("{} ({})", server.name, server.address), |node| node.name.to_string());
+        let path = |to| Path {
+            on: on.clone(),
+            server: server.address,
+            way: server.forward,
+            to,
+            is_agentless: server.agentless,
+            is_down,
+        };
+        paths.extend(to.into_iter().map(path));
+    }
+    (paths, left_out)
+}
+
+/// The finding for a result, if it is a problem.
+pub fn judge(me: &NodeName, path: &Path, seen: &Seen) -> Option<Finding> {
+    let Path { on, server, way, to, is_agentless, is_down } = path;
+    if *is_down && *seen != Seen::Silence {
+        return None;
+    }
+    let by = by(*way);
+    let vip = to.address();
+    let (what, fix) = match seen {
+        Seen::Answers => return None,
+        Seen::Refuses => (
+            format!("refuses connections to {to}"),
+            format!("make the server listen on all addresses, or also on {vip}: check `ss -ltn` on {on}"),
+        ),
+        Seen::Silence if *way == ForwardMethod::Nat => {
+            let route = match is_agentless {
+                true => {
+                    "the default route must point to the VIP group's address on that network (`lvs-agent realserver-script --forward nat`)"
+                }
+                false => {
+                    "the agent must be running, no `ip rule` before 7400 may capture the responses, `nft -t list ruleset` must show lvs-agent-reply"
+                }
+            };
+            let dropped = if matches!(to, AskedFor::Echo(_)) { "echo requests" } else { "the responses" };
+            (
+                format!("responses from {to} to clients in other networks do not return through the director"),
+                format!("on {on}: {route}, and no firewall may drop {dropped}"),
+            )
+        }
+        Seen::Silence if matches!(to, AskedFor::Echo(_)) => (
+            format!("does not answer an echo request to {vip} sent {by}"),
+            format!(
+                "on {on}: `ip address | grep {vip}` must show a host address (`lvs-agent realserver-script` adds it), and echo requests must be allowed (`sysctl net.ipv4.icmp_echo_ignore_all`, firewall)"
+            ),
+        ),
+        Seen::Silence => (
+            format!("does not answer packets for {to} forwarded {by}"),
+            format!(
+                "on {on}: `ip address | grep {vip}` must show a host address (`lvs-agent realserver-script` adds it), and no firewall may drop packets for it"
+            ),
+        ),
+        Seen::TooLong(bytes) => (
+            format!("answers short packets for {to} {by}, but not packets of {bytes} bytes"),
+            format!(
+                "give every link between directors and {on} the same MTU (`ip link`), or the servers' interfaces a smaller one than the directors'"
+            ),
+        ),
+        Seen::NoNeighbour => (
+            format!("{server} does not resolve on the network of {me}: direct routing cannot cross routers"),
+            "connect it to the directors' network, or use forward = \"tun\"".to_owned(),
+        ),
+        Seen::Unasked(why) => {
+            return Some(Finding::new(
+                me,
+                format!("cannot probe {on} for {to}: {why}"),
+                format!("see `journalctl -u lvs-agent` on {me}"),
+            ));
+        }
+    };
+    Some(Finding::new(on, what, fix))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use lvs_model::{Listener, Ports, Protocol, RealServer, ServiceName, Weight, state::fixture::{cluster, host, name, target}};
+    use lvs_dataplane::reconcile::Decision;
+
+    #[test]
+    fn servers_in_rotation_are_probed_and_silence_reported() {
+        let state = cluster();
+        let decision = |server: &str, presence| Decision {
+            target: target("http", server),
+            presence,
+            reason: "".into(),
+            remarks: "".into(),
+            slow_start: None,
+        };
+        let decisions = [decision("r1", Presence::In { weight: Weight(1) }), decision("r2", Presence::Out(OutReason::NotJudged))];
+        let report = ReconcileReport { decisions: decisions.into_iter().collect(), ..ReconcileReport::default() };
+        let (paths, left_out) = paths(&state, &report, |_| true);
+        assert_eq!(left_out, 0);
+        let told: Vec<String> = paths.iter().map(|path| format!("{} {} {}", path.on, path.server, path.to)).collect();
+        assert_eq!(told, ["r1 192.0.2.21 192.0.2.100:80"]);
+        let me = name("d1");
+        assert_eq!(judge(&me, &paths[0], &Seen::Answers), None);
+        let found = judge(&me, &paths[0], &Seen::Silence).unwrap();
+        assert_eq!(found.what, "does not answer packets for 192.0.2.100:80 forwarded by direct routing");
+        assert_eq!(judge(&me, &paths[0], &Seen::Unasked("x".to_owned())).unwrap().on, "d1");
+        let down = Path { is_down: true, ..paths[0].clone() };
+        assert!(judge(&me, &down, &Seen::Silence).is_some(), "the missing VIP is why it is down");
+        assert_eq!((judge(&me, &down, &Seen::Refuses), judge(&me, &down, &Seen::NoNeighbour)), (None, None));
+    }
+
+    #[test]
+    fn agentless_udp_nat_server_is_probed_by_echo() {
+        let mut state = cluster();
+        let service = state.rules.services.get_mut(&name::<ServiceName>("http")).unwrap();
+        service.listener = Listener::Ports(Protocol::Udp, Ports::one(53));
+        for server in service.servers.values_mut() {
+            (server.forward, server.agentless) = (ForwardMethod::Nat, server.address == host(22));
+        }
+        let decision = |server: &str| Decision {
+            target: target("http", server),
+            presence: Presence::In { weight: Weight(1) },
+            reason: "".into(),
+            remarks: "".into(),
+            slow_start: None,
+        };
+        let decisions = [decision("r1"), decision("r2")].into_iter().collect();
+        let report = ReconcileReport { decisions, ..ReconcileReport::default() };
+        let (found, _) = paths(&state, &report, |_| true);
+        assert_eq!(
+            found.iter().map(|path| path.to).collect::<Vec<_>>(),
+            [AskedFor::Echo(host(22))],
+            "r1's agent routes back only UDP"
+        );
+        let silent = judge(&name("d1"), &found[0], &Seen::Silence).unwrap();
+        assert!(
+            silent.what.contains("do not return through the director") && silent.fix.ends_with("echo requests"),
+            "{silent:?}"
+        );
+        assert_eq!(paths(&state, &report, |_| false).0, [], "only the holder sees the responses");
+    }
+
+    #[test]
+    fn non_tcp_service_uses_echo_and_excess_is_counted() {
+        let mut state = cluster();
+        let service = state.rules.services.get_mut(&name::<ServiceName>("http")).unwrap();
+        service.listener = Listener::Mark(8);
+        let server = service.servers.values().next().unwrap().clone();
+        for nth in 0..MOST {
+            let more = RealServer { name: name(&format!("more{nth}")), ..server.clone() };
+            service.servers.insert(more.name.clone(), more);
+        }
+        let servers: Vec<String> = service.servers.keys().map(ToString::to_string).collect();
+        let decision = |server: &String| Decision {
+            target: target("http", server),
+            presence: Presence::In { weight: Weight(1) },
+            reason: "".into(),
+            remarks: "".into(),
+            slow_start: None,
+        };
+        let decisions = servers.iter().map(decision).collect();
+        let (paths, left_out) = paths(&state, &ReconcileReport { decisions, ..ReconcileReport::default() }, |_| true);
+        assert_eq!((paths.len(), left_out), (MOST, servers.len() - MOST));
+        assert_eq!(paths[0].to.to_string(), "192.0.2.100");
+        let found = judge(&name("d1"), &paths[0], &Seen::Silence).unwrap();
+        assert_eq!(found.what, "does not answer an echo request to 192.0.2.100 sent by direct routing");
+    }
+}

@@ -1,0 +1,190 @@
+//! Uses IPVS's own data to find services whose clients start connections that never complete.
+//!
+//! The counters are cheap, and show when new connections consist of a few small packets. Only then
+//! is a sample of the connection table read. A service stalls if several stuck handshakes are newer
+//! than the last packet of any completed connection. So neither a SYN flood beside real traffic nor
+//! one dead server among others counts.
+
+use lvs_cluster::gossip::ClusterView;
+use lvs_dataplane::kernel::listing::{Connection, Counters, Timeouts};
+use lvs_model::{Listener, Problem, Protocol, Service, ServiceName, Severity, Subject, VipName, state::ClusterState};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::{IpAddr, SocketAddr},
+};
+
+/// Linux sends a SYN up to 11 times.
+const MOST_SYNS: u64 = 12;
+/// A SYN with options over IPv6 has up to 84 bytes.
+const SYN_BYTES: u64 = 84;
+/// This many stuck handshakes make a stall.
+const STUCK: usize = 5;
+/// Entries that have been idle for longer, in seconds, are ignored.
+const WINDOW_S: u32 = 30;
+/// A stall ends when no handshake has got stuck for this many seconds.
+const RECENT_S: u32 = 10;
+
+/// Whether the connections between two readings of a service's counters could be SYNs alone.
+pub fn may_stall(before: &Counters, now: &Counters) -> bool {
+    let connections = now.connections.saturating_sub(before.connections);
+    let packets = now.in_packets.saturating_sub(before.in_packets);
+    let bytes = now.in_bytes.saturating_sub(before.in_bytes);
+    connections > 0 && packets <= connections * MOST_SYNS && bytes <= packets * SYN_BYTES
+}
+
+/// A service whose connections do not complete.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("clients of service {0} start connections that never complete")]
+pub struct Stall(pub ServiceName);
+
+impl Problem for Stall {
+    fn code(&self) -> &'static str {
+        "connections_stall"
+    }
+
+    fn severity(&self) -> Severity {
+        Severity::Critical
+    }
+
+    fn subject(&self) -> Subject {
+        Subject::Service(self.0.clone())
+    }
+
+    fn fix(&self) -> String {
+        "run `lvs-agent verify`, and check the firewalls and the route from the servers back to the clients".to_owned()
+    }
+}
+
+/// The idle times, in seconds, of one service's connections.
+#[derive(Default)]
+struct IdleTimes {
+    stuck: Vec<u32>,
+    newest_completed: Option<u32>,
+}
+
+/// The stalls in a sample of the connection table, among the services of the `held` VIP groups.
+pub fn stalls(
+    state: &ClusterState,
+    view: &ClusterView,
+    held: &BTreeSet<VipName>,
+    timeouts: Timeouts,
+    sample: &[Connection],
+) -> Vec<Stall> {
+    let services = ServicesByAddress::of(state, held);
+    // Probes through the VIP come from members, and may pass where clients fail.
+    let further = view.nodes.values().filter_map(|node| node.network.as_ref()).flat_map(|network| &network.addresses);
+    let members: BTreeSet<IpAddr> = state.nodes.values().map(|node| node.addr.ip()).chain(further.copied()).collect();
+    let mut by_service = BTreeMap::<&ServiceName, IdleTimes>::new();
+    for connection in sample.iter().filter(|connection| connection.protocol == "TCP") {
+        let [client, vip, _] = connection.ends;
+        let (Some(service), Some(idle)) = (services.at(vip), idle_s(connection, timeouts)) else { continue };
+        if members.contains(&client.ip()) {
+            continue;
+        }
+        let times = by_service.entry(&service.name).or_default();
+        match connection.state.as_str() {
+            // A handshake that is under way has been idle for less than a second.
+            "SYN_RECV" => times.stuck.extend((1..=WINDOW_S).contains(&idle).then_some(idle)),
+            _ => times.newest_completed = Some(times.newest_completed.map_or(idle, |newest| newest.min(idle))),
+        }
+    }
+    let is_stalled = |times: &IdleTimes| {
+        let stuck = || times.stuck.iter().filter(|idle| times.newest_completed.is_none_or(|newest| **idle < newest));
+        stuck().count() >= STUCK && stuck().any(|idle| *idle <= RECENT_S)
+    };
+    by_service.into_iter().filter(|(_, times)| is_stalled(times)).map(|(service, _)| Stall(service.clone())).collect()
+}
+
+/// Whole seconds since an entry's last packet (`tcp_timeouts` in `ip_vs_proto_tcp.c`). `None` for
+/// persistence templates, and for a reset, which may end a handshake or a completed connection.
+fn idle_s(connection: &Connection, timeouts: Timeouts) -> Option<u32> {
+    let timeout = match connection.state.as_str() {
+        "ESTABLISHED" => timeouts.tcp,
+        "FIN_WAIT" => timeouts.tcp_fin,
+        "TIME_WAIT" => 120,
+        "SYN_RECV" | "CLOSE_WAIT" => 60,
+        "LAST_ACK" => 30,
+        _ => return None,
+    };
+    // The kernel rounds the remaining time down.
+    Some(timeout.saturating_sub(connection.expires_s + 1))
+}
+
+/// Finds the service of a connection. An entry shows the address and port, but no firewall mark.
+struct ServicesByAddress<'a>(BTreeMap<IpAddr, Vec<&'a Service>>);
+
+impl<'a> ServicesByAddress<'a> {
+    fn of(state: &'a ClusterState, held: &BTreeSet<VipName>) -> Self {
+        let mut services = BTreeMap::<IpAddr, Vec<&Service>>::new();
+        for service in state.rules.services.values().filter(|service| held.contains(&service.vip)) {
+            state.rules.addresses_of(service).into_iter().for_each(|address| services.entry(address).or_default().push(service));
+        }
+        Self(services)
+    }
+
+    fn at(&self, vip: SocketAddr) -> Option<&'a Service> {
+        let services = self.0.get(&vip.ip())?;
+        let on_port = |port: u16| {
+            let listens = |service: &&Service| matches!(&service.listener, Listener::Ports(Protocol::Tcp, ports) if ports.iter().any(|own| own == port));
+            services.iter().copied().find(listens)
+        };
+        // Scanners leave stuck handshakes on the closed ports of a service that takes all ports, but
+        // its clients' completed connections count against them.
+        let by_mark = || services.iter().copied().find(|service| matches!(service.listener, Listener::Mark(_)));
+        on_port(vip.port()).or_else(by_mark).or_else(|| on_port(0))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use lvs_cluster::gossip::NodeView;
+    use lvs_model::{NodeNetwork, state::fixture::{cluster, name}};
+
+    const TIMEOUTS: Timeouts = Timeouts { tcp: 900, tcp_fin: 120, udp: 300 };
+
+    /// The number of stalls with five handshakes stuck for `idle` seconds, and one other entry.
+    fn found(idle: u32, other: Option<(bool, &str, u32)>) -> usize {
+        let state = cluster();
+        let service = &state.rules.services[&name("http")];
+        let vip = SocketAddr::new(state.rules.addresses_of(service).into_iter().next().unwrap(), 80);
+        let second_address: IpAddr = "2001:db8::12".parse().unwrap();
+        let network = Some(NodeNetwork { addresses: [second_address].into(), ..NodeNetwork::default() });
+        let view = ClusterView { nodes: [(name("d2"), NodeView { network, ..NodeView::default() })].into() };
+        let entry = |(is_member, tcp_state, expires_s): (bool, &str, u32)| {
+            let client = if is_member { SocketAddr::new(second_address, 4000) } else { "203.0.113.9:4000".parse().unwrap() };
+            Connection {
+                protocol: "TCP".to_owned(),
+                expires_s,
+                state: tcp_state.to_owned(),
+                ends: [client, vip, vip],
+                engine: None,
+            }
+        };
+        let sample: Vec<_> = [(false, "SYN_RECV", 59 - idle); STUCK].into_iter().chain(other).map(entry).collect();
+        stalls(&state, &view, &[service.vip.clone()].into(), TIMEOUTS, &sample).len()
+    }
+
+    #[test]
+    fn stuck_handshakes_stall_while_they_are_recent() {
+        assert_eq!([0, 1, RECENT_S, RECENT_S + 1].map(|idle| found(idle, None)), [0, 1, 1, 0]);
+    }
+
+    #[test]
+    fn only_newer_client_connection_ends_a_stall() {
+        assert_eq!(found(3, Some((false, "FIN_WAIT", 118))), 0);
+        assert_eq!(found(3, Some((false, "ESTABLISHED", 899))), 0);
+        assert_eq!(found(3, Some((false, "FIN_WAIT", 110))), 1, "it is older");
+        assert_eq!(found(3, Some((true, "FIN_WAIT", 119))), 1, "it is a probe");
+        assert_eq!(found(3, Some((false, "NONE", 300))), 1, "it is a template");
+    }
+
+    #[test]
+    fn counters_of_real_requests_need_no_sample() {
+        let after = |connections, in_packets, in_bytes| {
+            may_stall(&Counters::default(), &Counters { connections, in_packets, in_bytes, ..Counters::default() })
+        };
+        assert!(after(10, 10, 600) && after(10, 70, 5600));
+        assert!(!after(0, 0, 0) && !after(10, 60, 9000) && !after(10, 5000, 260_000));
+    }
+}

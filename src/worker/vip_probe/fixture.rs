@@ -1,0 +1,72 @@
+//! A healthy cluster for tests: d1 holds `front`, and r1 and r2 serve `http`.
+
+use super::{
+    plan::{Endpoint, Occasion, endpoints},
+    roster::{Bits, Rosters},
+};
+use lvs_base::clock::BootInstant;
+use lvs_cluster::gossip::{ClusterView, NodeView};
+use lvs_model::{Holding, Level, Protocol, Service, vip_probe::{GroupProbes, Layer, ProbeFailure, Symptom, Working}, state::{ClusterState, Verdict, fixture::{cluster, host, name, service, target, verdict_change}}};
+use std::time::Duration;
+
+pub const START: BootInstant = BootInstant::from_boot(Duration::from_secs(100));
+
+pub fn healthy() -> (ClusterState, ClusterView) {
+    let (mut state, mut view) = (cluster(), ClusterView::default());
+    for record in state.nodes.values() {
+        let build = serde_json::json!({ "max_level": Level::MAX });
+        let facts =
+            serde_json::json!({ "roles": record.roles, "addr": record.addr, "version": "0", "kernel": [], "build": build });
+        let facts = Some(serde_json::from_value(facts).unwrap());
+        view.nodes.insert(
+            record.name.clone(),
+            NodeView { live: true, informed: true, revision: state.revision, facts, ..NodeView::default() },
+        );
+    }
+    node(&mut view, "d1").holding.insert(name("front"), Holding::Held { epoch: 1, since_unix_ms: 0 });
+    for server in ["r1", "r2"] {
+        node(&mut view, server).in_place.insert(name("front"), Ok(()));
+        let change = verdict_change("http", server, Verdict::Up, "up");
+        state.verdicts.insert(target("http", server), (Verdict::Up, change.why.into()));
+    }
+    (state, view)
+}
+
+/// A node's view, to be edited.
+pub fn node<'a>(view: &'a mut ClusterView, node: &str) -> &'a mut NodeView {
+    view.nodes.get_mut(&name(node)).unwrap()
+}
+
+/// The first endpoint of `http` after an edit.
+pub(super) fn endpoint(edit: impl FnOnce(&mut Service)) -> Endpoint {
+    let (mut state, view) = healthy();
+    edit(service(&mut state.rules));
+    endpoints(&state, &view, &state.rules.services[&name("http")], Occasion::Continuous).unwrap().remove(0)
+}
+
+/// A confirmed failure of a probe that has passed before.
+pub fn failure(layer: Layer) -> ProbeFailure {
+    ProbeFailure {
+        address: (host(100), 80).into(),
+        protocol: Protocol::Tcp,
+        source: host(12),
+        symptom: Symptom::Silent,
+        layer: Some(layer),
+        caveat: None,
+        passed_before: true,
+        since_unix_ms: 7,
+    }
+}
+
+/// A prober reports this failure of `http`, or a pass.
+pub fn reports(state: &ClusterState, view: &mut ClusterView, prober: &str, failure: Option<ProbeFailure>) {
+    let mut passing = Bits::default();
+    if failure.is_none() {
+        passing.set(0);
+    }
+    let roster = Rosters::of(&state.rules).group(&name("front")).unwrap().hash;
+    let group = GroupProbes { holder: name("d1"), tenure: 1, roster, passing: passing.encode(), working: Working::Nothing };
+    let report = &mut node(view, prober).vip_probes;
+    report.groups.insert(name("front"), group);
+    report.failures = failure.into_iter().map(|failure| (name("http"), failure)).collect();
+}

@@ -1,0 +1,120 @@
+//! Tests that a TCP or SCTP connection works, without sending any data.
+
+use lvs_model::{ProbeSource, Protocol, vip_probe::{ProbeObstacle, Symptom}};
+use socket2::{Domain, SockRef, Socket, Type};
+use std::{
+    io::{self, ErrorKind},
+    net::SocketAddr,
+    os::fd::AsRawFd,
+    path::Path,
+    time::Duration,
+};
+use tokio::{
+    net::{TcpSocket, TcpStream},
+    time::{Instant, timeout, timeout_at},
+};
+
+/// Just below TCP's first retransmission of a SYN: further attempts take its place.
+const TIMEOUT: Duration = Duration::from_millis(950);
+/// No event signals an acknowledgement, so the send queue is polled.
+const POLL: Duration = Duration::from_millis(50);
+
+/// The result of an attempt that this node was able to make.
+pub type Attempted = Result<Result<(), Symptom>, ProbeObstacle>;
+
+/// Connects, and unless `is_handshake_only` waits until the server has acknowledged a FIN. That
+/// catches a director that forwards only a connection's first packet.
+pub async fn connect(address: SocketAddr, protocol: Protocol, source: &ProbeSource, is_handshake_only: bool) -> Attempted {
+    let is_tcp = protocol == Protocol::Tcp;
+    // Opening an SCTP socket would load the module, which administrators may have left out on purpose.
+    if !is_tcp && !Path::new("/proc/net/sctp").exists() {
+        return Err(ProbeObstacle::Local);
+    }
+    let socket = open(address, is_tcp, source, is_tcp && is_handshake_only).map_err(|_| ProbeObstacle::Local)?;
+    let deadline = Instant::now() + TIMEOUT;
+    let stream = match timeout_at(deadline, socket.connect(address)).await {
+        Ok(Ok(stream)) => stream,
+        Err(_) => return Ok(Err(Symptom::Silent)),
+        Ok(Err(error)) => {
+            return match error.kind() {
+                ErrorKind::ConnectionRefused | ErrorKind::ConnectionReset => Ok(Err(Symptom::Refused)),
+                // An ICMPv6 "administratively prohibited" becomes EACCES.
+                ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable | ErrorKind::PermissionDenied => {
+                    Ok(Err(Symptom::Unreachable))
+                }
+                _ => Err(ProbeObstacle::Local),
+            };
+        }
+    };
+    if !is_tcp || is_handshake_only || timeout_at(deadline, finish(&stream)).await.is_ok() {
+        return Ok(Ok(()));
+    }
+    // Resets the connection, so that the kernel does not go on retransmitting.
+    SockRef::from(&stream).set_linger(Some(Duration::ZERO)).ok();
+    Ok(Err(Symptom::Stalled))
+}
+
+fn open(address: SocketAddr, is_tcp: bool, source: &ProbeSource, withholds_ack: bool) -> io::Result<TcpSocket> {
+    let protocol = if is_tcp { socket2::Protocol::TCP } else { socket2::Protocol::SCTP };
+    let socket = Socket::new(Domain::for_address(address), Type::STREAM.nonblocking().cloexec(), Some(protocol))?;
+    if let Some(interface) = &source.interface {
+        socket.bind_device(Some(interface.as_bytes()))?;
+    }
+    if let Some(mark) = source.mark {
+        socket.set_mark(mark)?;
+    }
+    if let Some(own) = source.bind.filter(|own| own.is_single()) {
+        socket.bind(&SocketAddr::new(own.address, 0).into())?;
+    }
+    if withholds_ack {
+        // A reset takes the place of the handshake's last ACK, so the server never accepts.
+        socket.set_tcp_quickack(false)?;
+        socket.set_linger(Some(Duration::ZERO))?;
+    }
+    Ok(TcpSocket::from_std_stream(socket.into()))
+}
+
+/// Sends a FIN, and returns once the server has acknowledged it or has sent anything.
+async fn finish(stream: &TcpStream) {
+    if SockRef::from(stream).shutdown(std::net::Shutdown::Write).is_ok() {
+        while timeout(POLL, stream.readable()).await.is_err() && has_unacknowledged(stream) {}
+    }
+}
+
+fn has_unacknowledged(stream: &TcpStream) -> bool {
+    let mut queued: libc::c_int = 0;
+    // SAFETY: the descriptor is open, and SIOCOUTQ writes one int through the pointer (tcp(7)).
+    let status = unsafe { libc::ioctl(stream.as_raw_fd(), libc::TIOCOUTQ, &raw mut queued) };
+    status == 0 && queued > 0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::net::TcpListener;
+
+    async fn attempt(address: SocketAddr, is_handshake_only: bool) -> Result<(), Symptom> {
+        connect(address, Protocol::Tcp, &ProbeSource::default(), is_handshake_only).await.unwrap()
+    }
+
+    #[tokio::test]
+    async fn listener_that_never_closes_passes() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        assert_eq!(attempt(listener.local_addr().unwrap(), false).await, Ok(()));
+        assert!(timeout(POLL, listener.accept()).await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn closed_port_is_refused() {
+        let bound = TcpSocket::new_v4().unwrap();
+        bound.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        assert_eq!(attempt(bound.local_addr().unwrap(), false).await, Err(Symptom::Refused));
+    }
+
+    #[tokio::test]
+    async fn server_never_sees_a_handshake_only_probe() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        assert_eq!(attempt(listener.local_addr().unwrap(), true).await, Ok(()));
+        assert!(timeout(POLL, listener.accept()).await.is_err());
+    }
+}

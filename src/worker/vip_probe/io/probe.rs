@@ -1,0 +1,182 @@
+//! Probes one endpoint through its VIP, and diagnoses a failure.
+
+use super::{
+    connect::{Attempted, connect},
+    host::Origin,
+};
+use lvs_base::clock::{BootClock, Clock, unix_ms};
+use lvs_health::{hysteresis::Grade, io::script::ScriptRunner};
+use lvs_dataplane::kernel::{Family, io::probe_bypass::PROBE_MARK};
+use lvs_model::{Check, ProbeSource, Protocol, RealServer, vip_probe::{Layer, ProbeFailure, ProbeObstacle, Symptom}, verdict::check_address};
+use crate::vip_probe::{diagnosis::{Attempt, Conclusion, Control, Diagnosis, End, TICK}, plan::{Endpoint, target}, route::Route, tracker::Job};
+use futures_util::{StreamExt, stream::FuturesUnordered};
+use std::{
+    net::{IpAddr, SocketAddr, UdpSocket},
+    time::Duration,
+};
+use tokio::{
+    sync::Semaphore,
+    time::{Instant, MissedTickBehavior, interval_at, timeout},
+};
+
+/// A diagnosis starts when the first attempt has not passed by then, whatever the check's timeout.
+const OVERDUE: Duration = Duration::from_millis(400);
+/// Keeps a failure well within one gossip value.
+const MAX_REASON_CHARS: usize = 160;
+
+/// Runs a job. `slots` bounds concurrent diagnoses, and `suspect` is called with a likely failure
+/// before it is confirmed. Returns `None` if the attempt failed and no diagnosis was due.
+pub async fn run(job: &Job, origin: &Origin, slots: &Semaphore, suspect: impl Fn(ProbeFailure)) -> Option<Conclusion> {
+    let probe = Probe::new(job, origin);
+    let concluded = async { probe?.run(slots, suspect).await }.await;
+    concluded.unwrap_or_else(|obstacle| Some(Conclusion::Unable(obstacle)))
+}
+
+struct Probe<'a> {
+    job: &'a Job,
+    endpoint: &'a Endpoint,
+    route: Route,
+    source: ProbeSource,
+    started: Instant,
+    since_unix_ms: u64,
+}
+
+impl<'a> Probe<'a> {
+    fn new(job: &'a Job, origin: &Origin) -> Result<Self, ProbeObstacle> {
+        let endpoint = &*job.endpoint;
+        let route = Route::choose(endpoint, &origin.addresses, routed_source(endpoint.address))?;
+        if origin.is_director && !origin.bypassed.contains(&Family::of(&route.source)) {
+            return Err(ProbeObstacle::NoBypass);
+        }
+        let source = route.options(origin.is_director.then_some(PROBE_MARK));
+        let since_unix_ms = unix_ms(BootClock.unix_now().saturating_sub(job.age));
+        Ok(Self { job, endpoint, route, source, started: Instant::now(), since_unix_ms })
+    }
+
+    async fn run(&self, slots: &Semaphore, suspect: impl Fn(ProbeFailure)) -> Result<Option<Conclusion>, ProbeObstacle> {
+        let attempt = |attempt: Attempt, control: Option<Control>| async move { (attempt, self.attempt(attempt, control).await) };
+        let routine = if self.endpoint.check().is_some() { Attempt::Check } else { Attempt::Connect };
+        let mut attempts: FuturesUnordered<_> = [attempt(routine, None)].into_iter().collect();
+        let mut first = timeout(OVERDUE, attempts.next()).await.ok().flatten();
+        let slot = slots.try_acquire().ok().filter(|_| self.job.diagnoses);
+        if first.is_none() && slot.is_none() {
+            first = attempts.next().await;
+        }
+        let symptom = match first.map(|(_, result)| result).transpose()? {
+            Some(Ok(())) => return Ok(Some(Conclusion::Passed)),
+            Some(Err(symptom)) => Some(symptom),
+            None => None,
+        };
+        let _slot = match slot {
+            Some(slot) => slot,
+            None if !self.job.diagnoses || self.job.is_confirmed => return Ok(None),
+            None => {
+                symptom.iter().for_each(|symptom| suspect(self.failure(symptom.clone(), None)));
+                slots.acquire().await.expect("the semaphore is never closed")
+            }
+        };
+        let (mut diagnosis, mut has_warned) = (Diagnosis::new(self.endpoint), false);
+        if let Some(symptom) = symptom {
+            diagnosis.record(routine, Err(symptom));
+        }
+        let mut ticks = interval_at(Instant::now(), TICK);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            // Cancel-safe: attempts stay in their set, and a tick comes again.
+            tokio::select! {
+                Some((done, result)) = attempts.next() => diagnosis.record(done, result?),
+                _ = ticks.tick() => {
+                    for next in diagnosis.tick() {
+                        let control = if let Attempt::Control(index) = next { Some(diagnosis.control(index)) } else { None };
+                        attempts.push(attempt(next, control));
+                    }
+                }
+            }
+            if let Some(end) = diagnosis.end(self.job.age.saturating_add(self.started.elapsed())) {
+                return Ok(Some(self.conclude(end)));
+            }
+            if let Some(symptom) = diagnosis.suspicion().filter(|_| !has_warned) {
+                has_warned = true;
+                suspect(self.failure(symptom.clone(), None));
+            }
+        }
+    }
+
+    fn conclude(&self, end: End) -> Conclusion {
+        match end {
+            End::Passed => Conclusion::Passed,
+            End::Failed(Layer::Servers, _) if self.endpoint.is_guess && !self.job.passed_before => {
+                Conclusion::Unable(ProbeObstacle::UnusedPort)
+            }
+            End::Failed(layer, symptom) => Conclusion::Failed(self.failure(symptom, Some(layer))),
+            End::Inconclusive(symptom) => Conclusion::Inconclusive(self.failure(symptom, None)),
+        }
+    }
+
+    fn failure(&self, symptom: Symptom, layer: Option<Layer>) -> ProbeFailure {
+        let (Endpoint { address, protocol, .. }, Route { source, caveat, .. }) = (self.endpoint, &self.route);
+        ProbeFailure {
+            address: *address,
+            protocol: *protocol,
+            source: *source,
+            symptom,
+            layer,
+            caveat: *caveat,
+            passed_before: self.job.passed_before,
+            since_unix_ms: self.since_unix_ms,
+        }
+    }
+
+    async fn attempt(&self, attempt: Attempt, control: Option<Control>) -> Attempted {
+        let Endpoint { address, protocol, .. } = *self.endpoint;
+        if let Some(control) = control {
+            // A control that cannot run counts as failed.
+            return Ok(self.control(control).await.unwrap_or(Err(Symptom::Unreachable)));
+        }
+        if let Some(check) = self.endpoint.check().filter(|_| attempt == Attempt::Check) {
+            let source = ProbeSource { proxy_protocol: check.source.proxy_protocol, ..self.source.clone() };
+            let check = Check { source, ..check.clone() };
+            let result = self.check(self.server(0), address, &check).await;
+            // This node may lack the check's password file.
+            if result.is_ok() || protocol == Protocol::Udp {
+                return result;
+            }
+        }
+        connect(address, protocol, &self.source, self.endpoint.is_handshake_only()).await
+    }
+
+    async fn control(&self, control: Control) -> Attempted {
+        let (Control::Check(index) | Control::Connect(index)) = control;
+        let (service, server) = (&self.endpoint.service, self.server(index));
+        let own = self.endpoint.check().or_else(|| service.checks_of(server).find(|check| check.kind.is_exchange()));
+        match own.filter(|_| matches!(control, Control::Check(_))) {
+            Some(check) => self.check(server, check_address(service, server, check), check).await,
+            None => {
+                let address = SocketAddr::new(server.address, server.port.unwrap_or(self.endpoint.address.port()));
+                let source = own.map(|check| check.source.clone()).unwrap_or_default();
+                connect(address, self.endpoint.protocol, &source, self.endpoint.is_handshake_only()).await
+            }
+        }
+    }
+
+    fn server(&self, index: usize) -> &RealServer {
+        self.endpoint.sample().nth(index).expect("indices come from the sample, which is never empty")
+    }
+
+    async fn check(&self, server: &RealServer, address: SocketAddr, check: &Check) -> Attempted {
+        // Scripts never run here, and only they and file checks use the target.
+        let result = lvs_health::io::probe(&ScriptRunner::off(), &target(&self.endpoint.service, server), address, check).await;
+        match result.grade {
+            Grade::Passed => Ok(Ok(())),
+            Grade::Failed => Ok(Err(Symptom::Check(result.what.to_string().chars().take(MAX_REASON_CHARS).collect()))),
+            Grade::NotAsked | Grade::Unable => Err(ProbeObstacle::Local),
+        }
+    }
+}
+
+/// The source address that the kernel would use. Connecting a UDP socket sends nothing.
+fn routed_source(to: SocketAddr) -> Option<IpAddr> {
+    let socket = UdpSocket::bind((Family::of(&to.ip()).unspecified(), 0)).ok()?;
+    socket.connect(to).ok()?;
+    Some(socket.local_addr().ok()?.ip())
+}

@@ -1,0 +1,276 @@
+//! Combines the gossiped reports of all nodes into one outcome for each service. Pure.
+
+use super::{
+    plan::{self, Occasion, Unprobed},
+    probers::{Candidates, can_probe, may_probe},
+    roster::{Bits, Rosters},
+};
+use lvs_model::{shared::Shared, NodeName, Service, ServiceName, VipName, vip_probe::{Caveat, Clients, HolderEvidence, Layer, ProbeFailure, ProbeObstacle, Symptom, VipProbeReport, Working}, state::ClusterState};
+use lvs_cluster::gossip::ClusterView;
+use crate::neighbours::{Holder, holders};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The cluster's view of one service's VIP probe.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Outcome<'a> {
+    /// It passes for these probers.
+    Passing(Vec<&'a NodeName>),
+    /// Clients fail.
+    Failing(Trouble<'a>),
+    /// It fails for a prober, but clients may well be served.
+    Doubtful(Trouble<'a>, Doubt),
+    /// This prober cannot run it, and no other has a result.
+    Unable(&'a NodeName, ProbeObstacle),
+    /// There is no result for the current holder.
+    Unknown,
+}
+
+/// A confirmed failure.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Trouble<'a> {
+    /// The active director.
+    pub holder: &'a NodeName,
+    /// The node that reports it.
+    pub prober: &'a NodeName,
+    /// Its report.
+    pub failure: &'a ProbeFailure,
+    /// The share of the VIP group that still works.
+    pub working: Working,
+    /// The probe has passed earlier, through any director.
+    pub passed_before: bool,
+}
+
+/// Why a failure is not treated as an outage.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Doubt {
+    /// Another prober passes.
+    Disputed,
+    /// The active director sees real clients complete new connections.
+    ClientsServed,
+    /// The probe has never passed, and it may differ from real clients.
+    NeverPassed,
+}
+
+/// One prober's current report on a group.
+struct Voice<'a> {
+    node: &'a NodeName,
+    report: &'a VipProbeReport,
+    working: Working,
+    /// `None` if its roster differs because the configuration has just changed.
+    passing: Option<Bits>,
+}
+
+/// Whether no live node reports a failure, so that there is nothing to work out.
+pub fn is_quiet(view: &ClusterView) -> bool {
+    view.nodes.values().all(|node| !node.live || node.vip_probes.failures.is_empty())
+}
+
+/// The reports that apply to the current holders.
+pub struct Outcomes<'a> {
+    state: &'a ClusterState,
+    view: &'a ClusterView,
+    rosters: &'a Rosters,
+    holders: BTreeMap<&'a VipName, Holder<'a>>,
+    voices: BTreeMap<&'a VipName, Vec<Voice<'a>>>,
+    candidates: Candidates<'a>,
+}
+
+impl<'a> Outcomes<'a> {
+    /// `rosters` must belong to the configuration in `state`.
+    pub fn new(state: &'a ClusterState, view: &'a ClusterView, rosters: &'a Rosters) -> Self {
+        let holders = holders(state, view);
+        let mut voices = BTreeMap::<_, Vec<_>>::new();
+        for (node, heard) in view.nodes.iter().filter(|(node, heard)| can_probe(heard) && state.nodes.contains_key(*node)) {
+            for (vip, group) in &heard.vip_probes.groups {
+                if holders.get(vip) == Some(&Holder { node: &group.holder, tenure: group.tenure }) {
+                    let passing =
+                        rosters.group(vip).filter(|roster| roster.hash == group.roster).map(|_| Bits::decode(&group.passing));
+                    voices.entry(vip).or_default().push(Voice {
+                        node,
+                        report: &heard.vip_probes,
+                        working: group.working,
+                        passing,
+                    });
+                }
+            }
+        }
+        Self { state, view, rosters, holders, voices, candidates: Candidates::of(state, view) }
+    }
+
+    fn voices(&self, service: &Service) -> &[Voice<'a>] {
+        self.voices.get(&service.vip).map_or(&[], Vec::as_slice)
+    }
+
+    /// The active director of a group.
+    pub fn holder(&self, vip: &VipName) -> Option<Holder<'a>> {
+        self.holders.get(vip).copied()
+    }
+
+    /// The services with a reported failure, confirmed or not.
+    pub fn suspect_services(&self) -> Vec<&'a Service> {
+        let names: BTreeSet<&ServiceName> =
+            self.voices.values().flatten().flat_map(|voice| voice.report.failures.keys()).collect();
+        let services = names.into_iter().filter_map(|name| self.state.rules.services.get(name)).map(|service| &**service);
+        services.filter(|service| self.failures(service).next().is_some()).collect()
+    }
+
+    /// Each prober's failure of a service, confirmed or not.
+    pub(super) fn failures(&self, service: &Service) -> impl Iterator<Item = &'a ProbeFailure> {
+        self.voices(service).iter().filter_map(|voice| voice.report.failures.get(&service.name))
+    }
+
+    /// The shapes of the services that pass at every endpoint for some prober.
+    pub(super) fn passing_shapes(&self) -> impl Iterator<Item = u64> {
+        let groups = self.voices.iter().filter_map(|(vip, voices)| Some((self.rosters.group(vip)?, voices)));
+        groups.flat_map(|(roster, voices)| {
+            let services = roster.services.iter().enumerate();
+            let passing = services.filter(|(position, (name, _))| {
+                voices.iter().any(|voice| voice.passes(*position) && !voice.report.obstacles.contains_key(name))
+            });
+            passing.map(|(_, (_, shape))| *shape)
+        })
+    }
+
+    /// The outcome of a service, with the evidence that its holder has gossiped.
+    pub fn of(&self, service: &Service) -> Outcome<'a> {
+        let holder = self.holder(&service.vip).and_then(|holder| self.view.nodes.get(holder.node));
+        self.with_evidence(service, holder.and_then(|holder| holder.vip_probes.evidence.get(&service.name)).copied())
+    }
+
+    pub(super) fn with_evidence(&self, service: &Service, evidence: Option<HolderEvidence>) -> Outcome<'a> {
+        let (Some(holder), Some((_, position, _))) = (self.holder(&service.vip), self.rosters.find(service)) else {
+            return Outcome::Unknown;
+        };
+        let voices = self.voices(service);
+        let confirmed = voices.iter().filter_map(|voice| Some((voice, voice.report.failures.get(&service.name)?)));
+        let confirmed = confirmed.filter(|(_, failure)| failure.layer.is_some());
+        let Some((voice, failure)) = confirmed.min_by_key(|(_, failure)| (!failure.passed_before, failure.caveat.is_some()))
+        else {
+            let passing: Vec<_> = voices.iter().filter(|voice| voice.passes(position)).map(|voice| voice.node).collect();
+            let unable =
+                voices.iter().find_map(|voice| Some(Outcome::Unable(voice.node, *voice.report.obstacles.get(&service.name)?)));
+            return if passing.is_empty() { unable.unwrap_or(Outcome::Unknown) } else { Outcome::Passing(passing) };
+        };
+        if evidence.is_some_and(|evidence| evidence.is_pool_empty) {
+            return Outcome::Unknown;
+        }
+        let passed_before = failure.passed_before || evidence.is_some_and(|evidence| evidence.passed_before);
+        let trouble = Trouble { holder: holder.node, prober: voice.node, failure, working: voice.working, passed_before };
+        let disputes = |voice: &Voice<'_>| {
+            let has_no_complaint =
+                !voice.report.failures.contains_key(&service.name) && !voice.report.obstacles.contains_key(&service.name);
+            has_no_complaint && (voice.passing.is_none() || voice.passes(position))
+        };
+        match if voices.iter().any(disputes) { Some(Doubt::Disputed) } else { doubt(failure, passed_before, evidence) } {
+            Some(doubt) => Outcome::Doubtful(trouble, doubt),
+            None => Outcome::Failing(trouble),
+        }
+    }
+
+    /// The reason why no member probes a service, if that is the case.
+    pub fn unprobed(&self, service: &Shared<Service>, occasion: Occasion) -> Option<Unprobed> {
+        if let Err(unprobed) = plan::endpoints(self.state, self.view, service, occasion) {
+            return Some(unprobed);
+        }
+        let Some(holder) = self.holder(&service.vip) else { return Some(Unprobed::NoHolder) };
+        if !self.candidates.probers(&service.vip, holder.node).iter().any(|node| may_probe(self.state, node, service)) {
+            return Some(Unprobed::NoProber);
+        }
+        (occasion == Occasion::Continuous && self.rosters.find(service).is_none()).then_some(Unprobed::TooMany)
+    }
+}
+
+impl Voice<'_> {
+    fn passes(&self, position: usize) -> bool {
+        self.passing.as_ref().is_some_and(|bits| bits.get(position))
+    }
+}
+
+/// `evidence` is `None` from an older holder, and for the first second of a failure.
+fn doubt(failure: &ProbeFailure, passed_before: bool, evidence: Option<HolderEvidence>) -> Option<Doubt> {
+    // The connection table cannot show whether responses are right.
+    let evidence = evidence.filter(|_| failure.layer != Some(Layer::Response));
+    match evidence {
+        Some(HolderEvidence { clients: Clients::Served, .. }) => Some(Doubt::ClientsServed),
+        _ if passed_before => None,
+        // With direct routing, a firewall that drops `invalid` packets drops only the probe's FIN.
+        _ if failure.symptom == Symptom::Stalled => Some(Doubt::NeverPassed),
+        None => Some(Doubt::NeverPassed),
+        Some(HolderEvidence { clients, probes_arrive, .. }) => {
+            let is_like_a_client = match failure.caveat {
+                None => probes_arrive || clients == Clients::Absent,
+                Some(Caveat::Port) => probes_arrive,
+                Some(Caveat::Route) => false,
+            };
+            (!is_like_a_client).then_some(Doubt::NeverPassed)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use lvs_model::state::fixture::name;
+    use crate::vip_probe::fixture::{failure, healthy, node, reports};
+
+    fn outcome(state: &ClusterState, view: &ClusterView) -> String {
+        let rosters = Rosters::of(&state.rules);
+        match Outcomes::new(state, view, &rosters).of(&state.rules.services[&name("http")]) {
+            Outcome::Failing(trouble) => format!("fails through {}", trouble.holder),
+            Outcome::Doubtful(_, doubt) => format!("{doubt:?}"),
+            other => format!("{other:?}").split('(').next().unwrap().to_owned(),
+        }
+    }
+
+    #[test]
+    fn one_pass_outvotes_a_failure() {
+        let (state, mut view) = healthy();
+        assert_eq!(outcome(&state, &view), "Unknown");
+        reports(&state, &mut view, "d2", Some(failure(Layer::Forwarding)));
+        assert_eq!(outcome(&state, &view), "fails through d1");
+        reports(&state, &mut view, "r1", None);
+        assert_eq!(outcome(&state, &view), "Disputed");
+        node(&mut view, "d2").live = false;
+        assert_eq!(outcome(&state, &view), "Passing");
+    }
+
+    #[test]
+    fn unconfirmed_and_outdated_failures_do_not_count() {
+        let (state, mut view) = healthy();
+        reports(&state, &mut view, "d2", Some(ProbeFailure { layer: None, ..failure(Layer::Forwarding) }));
+        assert_eq!(outcome(&state, &view), "Unknown");
+        reports(&state, &mut view, "d2", Some(failure(Layer::Forwarding)));
+        node(&mut view, "d2").vip_probes.groups.values_mut().for_each(|group| group.tenure += 1);
+        assert_eq!(outcome(&state, &view), "Unknown");
+    }
+
+    #[test]
+    fn holders_evidence_decides_a_probe_that_never_passed() {
+        let judge = |caveat, clients, probes_arrive| {
+            let evidence = HolderEvidence { clients, probes_arrive, ..HolderEvidence::default() };
+            doubt(&ProbeFailure { caveat, ..failure(Layer::Forwarding) }, false, Some(evidence))
+        };
+        assert_eq!(judge(None, Clients::Absent, false), None, "a firewall that admits nobody");
+        assert_eq!(judge(None, Clients::Earlier, true), None, "responses are lost");
+        assert_eq!(judge(None, Clients::Earlier, false), Some(Doubt::NeverPassed));
+        assert_eq!(judge(None, Clients::Served, false), Some(Doubt::ClientsServed));
+        assert_eq!(judge(Some(Caveat::Port), Clients::Absent, false), Some(Doubt::NeverPassed));
+        assert_eq!(judge(Some(Caveat::Port), Clients::Absent, true), None);
+        assert_eq!(judge(Some(Caveat::Route), Clients::Absent, true), Some(Doubt::NeverPassed));
+        assert_eq!(doubt(&failure(Layer::Forwarding), false, None), Some(Doubt::NeverPassed), "an older holder");
+    }
+
+    #[test]
+    fn unanswered_fin_is_critical_only_after_a_pass() {
+        let stalled = ProbeFailure { symptom: Symptom::Stalled, ..failure(Layer::Forwarding) };
+        let evidence = Some(HolderEvidence { probes_arrive: true, ..HolderEvidence::default() });
+        assert_eq!([false, true].map(|passed| doubt(&stalled, passed, evidence)), [Some(Doubt::NeverPassed), None]);
+    }
+
+    #[test]
+    fn clients_do_not_excuse_wrong_responses() {
+        let served = Some(HolderEvidence { clients: Clients::Served, ..HolderEvidence::default() });
+        assert_eq!(doubt(&failure(Layer::Response), true, served), None);
+        assert_eq!(doubt(&failure(Layer::Forwarding), true, served), Some(Doubt::ClientsServed));
+    }
+}

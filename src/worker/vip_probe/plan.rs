@@ -1,0 +1,267 @@
+//! Decides how a service is probed through its VIP, or why it is not. Pure.
+
+use lvs_model::{shared::Shared, Check, CheckKind, Listener, NodeRecord, Protocol, RealServer, ServerName, Service, check::{protocol::MYSQL_PORT, steps::Transport}, state::{ClusterState, Target, Verdict, Verdicts}, verdict::stable_hash};
+use lvs_cluster::gossip::ClusterView;
+use lvs_dataplane::reconcile::takes_new;
+use std::{fmt, net::SocketAddr, time::Duration};
+
+/// Most pairs of address and port that are probed for one service.
+const MAX_ENDPOINTS: usize = 8;
+/// Most servers that are probed directly to confirm a failure.
+const MAX_SAMPLE: usize = 6;
+/// Tried by `verify` where neither the service nor a check names a port.
+const WEB_PORTS: [u16; 2] = [80, 443];
+/// Time to commit a verdict and take the server out.
+const COMMIT: Duration = Duration::from_millis(300);
+
+/// Whether probes repeat, or run once for `verify`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Occasion {
+    /// Every second, so their side effects add up.
+    Continuous,
+    /// Once.
+    OnDemand,
+}
+
+/// The reason why no member probes a service.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Unprobed {
+    /// `vip_probe = false`.
+    Disabled,
+    /// The cluster has too many services.
+    TooMany,
+    /// No single member holds its VIP group.
+    NoHolder,
+    /// Every other member is one of its servers, or too old.
+    NoProber,
+    /// No healthy server takes new connections.
+    NoServer,
+    /// Probes could reach the sorry server, or failed servers that `floor` keeps in.
+    Degraded,
+    /// Probes would keep a persistence template alive on a drained server.
+    Draining,
+    /// Probes would count against `upper_threshold`.
+    Thresholds,
+    /// UDP has no generic probe.
+    NoUdpCheck,
+    /// Nothing names a port of the service.
+    NoPort,
+}
+
+impl fmt::Display for Unprobed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Disabled => "it has vip_probe = false",
+            Self::TooMany => "the cluster has too many services",
+            Self::NoHolder => "no single member holds its VIP",
+            Self::NoProber => "no member besides the active director and its own servers can probe it",
+            Self::NoServer => "no healthy server takes new connections",
+            Self::Degraded => "the sorry server or failed servers get its traffic",
+            Self::Draining => "it is persistent and a server has weight 0",
+            Self::Thresholds => "probes would count against a server's connection limit",
+            Self::NoUdpCheck => "it has no UDP check on its own port",
+            Self::NoPort => "no check names one of its ports",
+        })
+    }
+}
+
+/// One address and port of a service, and how to probe it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Endpoint {
+    pub service: Shared<Service>,
+    pub address: SocketAddr,
+    pub protocol: Protocol,
+    /// The position among the service's checks of the one to run. `None`: only connect.
+    check: Option<usize>,
+    /// Clients may not use this port.
+    pub is_guess: bool,
+    /// The healthy servers that are probed directly to confirm a failure.
+    sample: Vec<ServerName>,
+    /// There are more healthy servers than those.
+    pub is_partial: bool,
+    /// A hash of all healthy servers, so that a change restarts a diagnosis.
+    pool: u64,
+}
+
+impl Endpoint {
+    pub fn check(&self) -> Option<&Check> {
+        self.service.common_checks().nth(self.check?)
+    }
+
+    pub fn sample(&self) -> impl Iterator<Item = &RealServer> {
+        self.sample.iter().filter_map(|name| self.service.servers.get(name))
+    }
+
+    /// A bare connection must stay invisible to the server's application.
+    pub fn is_handshake_only(&self) -> bool {
+        self.address.port() == MYSQL_PORT || self.sample().any(|server| server.port == Some(MYSQL_PORT))
+    }
+
+    /// The time that health checks need to take a crashed server out.
+    pub fn isolation_time(&self) -> Duration {
+        let each = self.service.all_checks().map(|check| {
+            let retry = check.retry.unwrap_or(Duration::from_millis(100));
+            check.interval + (check.timeout + retry) * u32::from(check.fall) + COMMIT
+        });
+        each.max().unwrap_or_default()
+    }
+}
+
+/// The servers that pass their checks, are ready for the VIP, and take new connections.
+pub fn healthy_servers<'a>(state: &ClusterState, view: &ClusterView, service: &'a Service) -> Vec<&'a RealServer> {
+    let is_healthy = |server: &&RealServer| {
+        let target = target(service, server);
+        let is_up = !service.is_checked(server) || matches!(state.verdicts.get(&target), Some((Verdict::Up, _)));
+        // A director keeps a server in rotation until its agent reports otherwise.
+        let is_ready = |node: &NodeRecord| {
+            view.nodes.get(&node.name).and_then(|heard| heard.in_place.get(&service.vip)).is_none_or(Result::is_ok)
+        };
+        is_up && takes_new(state, &target, server) && (server.agentless || state.node_of(server).is_some_and(is_ready))
+    };
+    service.servers.values().filter(is_healthy).collect()
+}
+
+pub fn target(service: &Service, server: &RealServer) -> Target {
+    Target { service: service.name.clone(), server: server.name.clone() }
+}
+
+/// The probes of a service; never an empty list.
+pub fn endpoints(
+    state: &ClusterState,
+    view: &ClusterView,
+    service: &Shared<Service>,
+    occasion: Occasion,
+) -> Result<Vec<Endpoint>, Unprobed> {
+    if service.no_vip_probe {
+        return Err(Unprobed::Disabled);
+    }
+    let healthy = healthy_servers(state, view, service);
+    admit(state, service, healthy.len(), occasion)?;
+    let names: Vec<&str> = healthy.iter().map(|server| server.name.as_str()).collect();
+    let pool = stable_hash(names.join(" ").as_bytes());
+    let mut all = Vec::new();
+    let addresses = state.rules.addresses_of(service);
+    for Port { protocol, port, check, is_guess } in ports(state, service, occasion)? {
+        for vip in &addresses {
+            let mut servers = healthy.iter().filter(|server| server.is_reached_for(vip));
+            let sample: Vec<ServerName> = servers.by_ref().take(MAX_SAMPLE).map(|server| server.name.clone()).collect();
+            if !sample.is_empty() && all.len() < MAX_ENDPOINTS {
+                let (service, address, is_partial) = (service.clone(), SocketAddr::new(*vip, port), servers.next().is_some());
+                all.push(Endpoint { service, address, protocol, check, is_guess, sample, is_partial, pool });
+            }
+        }
+    }
+    if all.is_empty() { Err(Unprobed::NoServer) } else { Ok(all) }
+}
+
+/// Refuses a pool in which probes would be meaningless or harmful.
+fn admit(state: &ClusterState, service: &Service, healthy: usize, occasion: Occasion) -> Result<(), Unprobed> {
+    let enabled = service.servers.values().filter(|server| takes_new(state, &target(service, server), server)).count();
+    if healthy == 0 {
+        Err(Unprobed::NoServer)
+    } else if healthy < service.when_down.floor_of(enabled) || state.why_gives_way(service, &Verdicts::new()).is_some() {
+        Err(Unprobed::Degraded)
+    } else if occasion == Occasion::OnDemand {
+        Ok(())
+    } else if service.persistence.is_some() && enabled < service.servers.len() {
+        Err(Unprobed::Draining)
+    } else if service.servers.values().any(|server| server.thresholds.upper > 0) {
+        Err(Unprobed::Thresholds)
+    } else {
+        Ok(())
+    }
+}
+
+struct Port {
+    protocol: Protocol,
+    port: u16,
+    check: Option<usize>,
+    is_guess: bool,
+}
+
+fn ports(state: &ClusterState, service: &Service, occasion: Occasion) -> Result<Vec<Port>, Unprobed> {
+    let first = service.listener.first_port();
+    let mut ports: Vec<(Protocol, u16)> = Vec::new();
+    let checked = service.all_checks().filter_map(|check| checked_port(service, check));
+    match &service.listener {
+        Listener::Ports(protocol, listed) if !listed.is_all() => {
+            ports.extend(first.map(|port| (*protocol, port)));
+            let is_listed = |port: u16| listed.ranges().iter().any(|range| (range.first..=range.last).contains(&port));
+            ports.extend(checked.filter(|(by, port)| by == protocol && is_listed(*port)));
+            // Ranges are mostly for ports that open on demand, as in passive FTP.
+            ports.extend(listed.ranges().iter().filter(|range| range.count() == 1).map(|range| (*protocol, range.first)));
+        }
+        listener => {
+            ports.extend(checked);
+            let mut others = state.rules.services.values().filter(|other| other.vip == service.vip && other.name != service.name);
+            // A guessed port could not be credited to one of several such services.
+            if ports.is_empty() && occasion == Occasion::OnDemand && others.all(|other| other.listener.first_port().is_some()) {
+                ports.extend(WEB_PORTS.map(|port| (Protocol::Tcp, port)));
+            }
+            ports.retain(|(by, _)| !matches!(listener, Listener::Ports(protocol, _) if protocol != by));
+            ports.dedup();
+            ports.retain(|(protocol, port)| !is_taken(state, service, *protocol, *port));
+        }
+    }
+    let mut chosen: Vec<Port> = Vec::new();
+    for (protocol, port) in ports {
+        if chosen.len() < MAX_ENDPOINTS && !chosen.iter().any(|other| (other.protocol, other.port) == (protocol, port)) {
+            let check = usable_check(service, protocol, port);
+            let is_guess = Some(port) != first;
+            chosen.extend((check.is_some() || protocol != Protocol::Udp).then_some(Port { protocol, port, check, is_guess }));
+        }
+    }
+    match service.listener {
+        _ if !chosen.is_empty() => Ok(chosen),
+        Listener::Ports(Protocol::Udp, _) => Err(Unprobed::NoUdpCheck),
+        Listener::Ports(..) | Listener::Mark(_) => Err(Unprobed::NoPort),
+    }
+}
+
+/// Whether another service listens on this port of one of the service's addresses.
+fn is_taken(state: &ClusterState, service: &Service, protocol: Protocol, port: u16) -> bool {
+    state.rules.services.values().filter(|other| other.vip == service.vip).any(|other| {
+        let Listener::Ports(by, ports) = &other.listener else { return false };
+        let has_port = *by == protocol && ports.ranges().iter().any(|range| (range.first..=range.last).contains(&port));
+        has_port && !state.rules.addresses_of(other).is_disjoint(&state.rules.addresses_of(service))
+    })
+}
+
+/// The port of the VIP that leads to the port that a check probes, if the service forwards it.
+fn checked_port(service: &Service, check: &Check) -> Option<(Protocol, u16)> {
+    let protocol = match check.kind.transport()? {
+        Transport::Tcp => Protocol::Tcp,
+        Transport::Udp => Protocol::Udp,
+    };
+    let first = service.listener.first_port();
+    let mut each = service.servers.values().map(|server| match (check.port, server.port) {
+        (None, own) => first.or(own),
+        (Some(port), None) => Some(port),
+        (Some(port), Some(own)) => (port == own).then(|| first.unwrap_or(port)),
+    });
+    let port = each.next()??;
+    each.all(|other| other == Some(port)).then_some((protocol, port))
+}
+
+/// The first check that any server behind this port of the VIP must pass in the same way.
+fn usable_check(service: &Service, protocol: Protocol, port: u16) -> Option<usize> {
+    if service.servers.values().any(|server| !server.checks.is_empty()) {
+        return None;
+    }
+    service.common_checks().position(|check| {
+        // Without a name, the certificate would be compared with the VIP instead of the server.
+        let is_tied_to_address = check.kind.tls().is_some_and(|tls| tls.ca.is_some() && tls.server_name.is_none());
+        // The probe's own connection test proves more than a bare TCP check does.
+        let says_more = check.kind != CheckKind::Tcp || check.source.proxy_protocol.is_some();
+        // A redirect may lead to a port that the servers have and the VIP has not.
+        let may_leave = matches!(&check.kind, CheckKind::Http(http) if http.requests().any(|request| request.follow_redirects));
+        says_more
+            && !is_tied_to_address
+            && !may_leave
+            && check.connect.is_empty()
+            && checked_port(service, check) == Some((protocol, port))
+    })
+}
+
+#[cfg(test)]
+mod tests;

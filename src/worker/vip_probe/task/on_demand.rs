@@ -1,0 +1,102 @@
+//! Probes all of this node's services once, for `verify`.
+
+use lvs_cluster::gossip::ClusterView;
+use lvs_model::{NodeName, ServiceName, state::ClusterState};
+use crate::vip_probe::{diagnosis::Conclusion, io::{host::Origin, probe}, plan::{Occasion, endpoints}, probers::{duties, may_probe}, roster::shape, tracker::{Job, Key}};
+use futures_util::{StreamExt, stream};
+use std::{
+    net::SocketAddr,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+use tokio::{
+    sync::{Semaphore, mpsc, oneshot},
+    time::sleep,
+};
+
+/// Members must answer `verify` within 10 s.
+const WITHIN: Duration = Duration::from_secs(7);
+/// Maximum concurrent probes.
+const AT_ONCE: usize = 64;
+/// Maximum concurrent diagnoses.
+const DIAGNOSES: usize = 16;
+/// A node serves two `verify` requests at a time.
+const QUEUED: usize = 2;
+
+/// The result for one address and port of a service.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Probed {
+    pub service: ServiceName,
+    /// The VIP and port.
+    pub address: SocketAddr,
+    /// The director that the probe went through.
+    pub holder: NodeName,
+    /// `None`: time ran out.
+    pub conclusion: Option<Conclusion>,
+}
+
+pub(super) type Request = oneshot::Sender<Vec<Probed>>;
+
+/// Asks the prober task for a round of probes.
+#[derive(Clone, Debug)]
+pub struct VipProber {
+    sender: mpsc::Sender<Request>,
+    /// The prober task takes it at its start.
+    requests: Arc<Mutex<Option<mpsc::Receiver<Request>>>>,
+}
+
+impl Default for VipProber {
+    fn default() -> Self {
+        let (sender, requests) = mpsc::channel(QUEUED);
+        Self { sender, requests: Arc::new(Mutex::new(Some(requests))) }
+    }
+}
+
+impl VipProber {
+    pub(super) fn take_requests(&self) -> mpsc::Receiver<Request> {
+        self.requests.lock().ok().and_then(|mut requests| requests.take()).expect("a member has one prober task")
+    }
+
+    /// Probes every service that this node is a prober of. Takes 7 s at most.
+    pub async fn probe_all(&self) -> Vec<Probed> {
+        let (request, results) = oneshot::channel();
+        // Either fails only while the member stops.
+        self.sender.send(request).await.ok();
+        results.await.unwrap_or_default()
+    }
+}
+
+/// The jobs, each with the group's holder.
+pub(super) fn jobs(me: &NodeName, state: &ClusterState, view: &ClusterView) -> Vec<(NodeName, Job)> {
+    let (duties, mut jobs) = (duties(me, state, view), Vec::new());
+    for service in state.rules.services.values() {
+        let may_probe = || state.nodes.get(me).is_some_and(|node| may_probe(state, node, service));
+        let Some(duty) = duties.get(&service.vip).filter(|_| may_probe()) else { continue };
+        for endpoint in endpoints(state, view, service, Occasion::OnDemand).unwrap_or_default() {
+            let (key, endpoint) = (Key::of(&endpoint, shape(&state.rules, service)), Arc::new(endpoint));
+            // As if it had been failing for long: there is no time to wait for health checks.
+            let job =
+                Job { key, serial: 0, endpoint, diagnoses: true, is_confirmed: false, age: Duration::MAX, passed_before: false };
+            jobs.push((duty.holder.clone(), job));
+        }
+    }
+    jobs
+}
+
+pub(super) async fn run(jobs: Vec<(NodeName, Job)>, origin: Origin) -> Vec<Probed> {
+    let unfinished = |(holder, job): &(NodeName, Job)| Probed {
+        service: job.key.service.clone(),
+        address: job.endpoint.address,
+        holder: holder.clone(),
+        conclusion: None,
+    };
+    let mut results: Vec<Probed> = jobs.iter().map(unfinished).collect();
+    let (origin, slots) = (&origin, &Semaphore::new(DIAGNOSES));
+    let probes = stream::iter(jobs.into_iter().enumerate())
+        .map(|(index, (_, job))| async move { (index, probe::run(&job, origin, slots, drop).await) });
+    let finished: Vec<_> = probes.buffer_unordered(AT_ONCE).take_until(sleep(WITHIN)).collect().await;
+    for (index, conclusion) in finished {
+        results[index].conclusion = conclusion;
+    }
+    results
+}

@@ -1,0 +1,191 @@
+//! Runs this node's probes at a bounded rate, and publishes their results.
+
+use super::{
+    inputs::{CachedRosters, ProbeInputs},
+    on_demand::{self, Request, VipProber},
+};
+use lvs_base::{clock::{BootClock, Clock}, tasks::{blocking, sleep_until_some}};
+use lvs_dataplane::kernel::Family;
+use lvs_model::{NodeName, VipName, vip_probe::{ProbeFailure, VipProbeReport}, state::ClusterState};
+use crate::vip_probe::{diagnosis::Conclusion, io::{host::Host, probe}, probers::{Duties, duties}, tracker::{Key, Plan, Tracker}};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+use tokio::{
+    sync::{Semaphore, mpsc},
+    task::{AbortHandle, JoinSet},
+    time::Instant,
+};
+use tokio_util::sync::CancellationToken;
+
+/// Concurrent diagnoses. Each makes 20 attempts a second.
+const DIAGNOSES: usize = 4;
+/// The least time between two plans. It grows with the time that planning takes.
+const REPLAN: Duration = Duration::from_millis(200);
+/// Interval for checking the bypass. A diagnosis takes longer, so a flushed ruleset raises no
+/// alarm.
+const UPKEEP: Duration = Duration::from_secs(1);
+/// A job sends at most two. One that is dropped only delays the active director's evidence.
+const SUSPICIONS_QUEUED: usize = 64;
+
+/// The inputs that a plan depends on: the duties, the state, and where VIPs are not in place.
+type Basis = (Duties, Arc<ClusterState>, Vec<(NodeName, VipName)>);
+
+struct Prober {
+    inputs: ProbeInputs,
+    tracker: Tracker,
+    rosters: CachedRosters,
+    basis: Option<Basis>,
+    host: Host,
+    families: BTreeSet<Family>,
+    slots: Arc<Semaphore>,
+    suspicions: mpsc::Sender<(Key, u64, ProbeFailure)>,
+    jobs: JoinSet<(Key, u64, Option<Conclusion>)>,
+    running: BTreeMap<u64, (Key, AbortHandle)>,
+    replan_at: Instant,
+    upkeep_at: Instant,
+    last_job: Instant,
+    publish_at: Option<Instant>,
+}
+
+/// Probes until `shutdown`, and serves the requests of `handle`.
+pub async fn run_prober(inputs: ProbeInputs, handle: VipProber, shutdown: CancellationToken) {
+    let ((suspicions, mut suspected), now) = (mpsc::channel(SUSPICIONS_QUEUED), Instant::now());
+    let mut prober = Prober {
+        inputs,
+        tracker: Tracker::default(),
+        rosters: CachedRosters::default(),
+        basis: None,
+        host: Host::default(),
+        families: BTreeSet::new(),
+        slots: Arc::new(Semaphore::new(DIAGNOSES)),
+        suspicions,
+        jobs: JoinSet::new(),
+        running: BTreeMap::new(),
+        replan_at: now,
+        upkeep_at: now,
+        last_job: now,
+        publish_at: None,
+    };
+    let (mut requests, mut rounds) = (handle.take_requests(), JoinSet::new());
+    prober.replan().await;
+    loop {
+        let job_at = prober.tracker.gap().map(|gap| prober.last_job + gap);
+        let upkeep_at = (job_at.is_some() || !prober.host.is_idle()).then_some(prober.upkeep_at);
+        // Cancel-safe: each arm waits on a channel, a set of tasks or a fixed instant.
+        tokio::select! {
+            () = shutdown.cancelled() => break,
+            () = prober.inputs.changed(prober.replan_at) => prober.replan().await,
+            () = sleep_until_some(job_at) => prober.start_job(),
+            () = sleep_until_some(upkeep_at) => prober.prepare(&BTreeSet::new()).await,
+            () = sleep_until_some(prober.publish_at) => prober.publish(),
+            Some((key, serial, failure)) = suspected.recv() => {
+                prober.tracker.suspect(&key, serial, failure);
+                prober.publish_soon();
+            }
+            Some(ended) = prober.jobs.join_next() => match ended {
+                Ok((key, serial, conclusion)) => prober.finish(&key, serial, conclusion),
+                Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+                Err(_) => {}
+            },
+            Some(request) = requests.recv() => drop(rounds.spawn(prober.round(request).await)),
+            Some(_) = rounds.join_next() => {}
+        }
+    }
+    prober.jobs.abort_all();
+    prober.host.remove_bypasses(|_| true).await;
+}
+
+impl Prober {
+    async fn replan(&mut self) {
+        let ((state, view), me, started) = (self.inputs.latest(), self.inputs.me.clone(), Instant::now());
+        let duties = if state.rules.services.is_empty() { Duties::new() } else { duties(&me, &state, &view) };
+        let places = view.nodes.iter().filter(|_| !duties.is_empty()).flat_map(|(node, heard)| {
+            heard.in_place.iter().filter(|(_, place)| place.is_err()).map(move |(vip, _)| (node.clone(), vip.clone()))
+        });
+        let places: Vec<_> = places.collect();
+        let is_current = self.basis.as_ref().is_some_and(|(old_duties, old_state, old_places)| {
+            *old_duties == duties && *old_places == places && Arc::ptr_eq(old_state, &state)
+        });
+        if !is_current {
+            self.basis = Some((duties.clone(), state.clone(), places));
+            // Real servers rarely probe, and need not hold rosters.
+            let rosters = if duties.is_empty() && !state.is_director(&me) { Arc::default() } else { self.rosters.of(&state) };
+            let (me, view, is_large) =
+                (me.clone(), view.clone(), !duties.is_empty() && state.rules.targets().nth(1000).is_some());
+            let plan = move || Plan::of(&me, &state, &view, duties, rosters);
+            self.tracker.replan(if is_large { blocking(plan).await } else { plan() });
+            self.running.retain(|serial, (key, job)| {
+                let is_wanted = self.tracker.is_running(key, *serial);
+                if !is_wanted {
+                    job.abort();
+                }
+                is_wanted
+            });
+            self.publish();
+        }
+        self.tracker.alarms(view.others(&me).flat_map(|(_, heard)| heard.vip_probes.failures.keys().cloned()).collect());
+        self.replan_at = Instant::now() + REPLAN.max(started.elapsed() * 20);
+        if !is_current {
+            let former = std::mem::take(&mut self.families);
+            self.families = self.tracker.addresses().map(|address| Family::of(&address.ip())).collect();
+            if self.families != former || self.host.is_idle() {
+                self.prepare(&BTreeSet::new()).await;
+            }
+        }
+    }
+
+    /// Gets the machine ready for the planned probes, and for `more` families.
+    async fn prepare(&mut self, more: &BTreeSet<Family>) {
+        let state = self.inputs.state.borrow().clone();
+        self.host.prepare(&state.rules, state.is_director(&self.inputs.me), &(&self.families | more)).await;
+        self.upkeep_at = Instant::now() + UPKEEP;
+    }
+
+    fn start_job(&mut self) {
+        self.last_job = Instant::now();
+        let Some(job) = self.tracker.next(BootClock.now()) else { return };
+        let (origin, slots, suspicions) = (self.host.origin.clone(), self.slots.clone(), self.suspicions.clone());
+        let (key, serial) = (job.key.clone(), job.serial);
+        let handle = self.jobs.spawn(async move {
+            let suspect = |failure| drop(suspicions.try_send((job.key.clone(), job.serial, failure)));
+            let conclusion = probe::run(&job, &origin, &slots, suspect).await;
+            (job.key, job.serial, conclusion)
+        });
+        self.running.insert(serial, (key, handle));
+    }
+
+    fn finish(&mut self, key: &Key, serial: u64, conclusion: Option<Conclusion>) {
+        self.running.remove(&serial);
+        if self.tracker.finish(key, serial, conclusion, BootClock.now()) {
+            self.publish_soon();
+        }
+    }
+
+    /// Batches the results of many services, since every change in gossip costs every node.
+    fn publish_soon(&mut self) {
+        let delay = Duration::from_millis(self.tracker.addresses().take(500).count() as u64);
+        self.publish_at.get_or_insert_with(|| Instant::now() + delay);
+    }
+
+    fn publish(&mut self) {
+        self.publish_at = None;
+        let VipProbeReport { groups, failures, obstacles, .. } = self.tracker.report();
+        self.inputs.report.send_if_modified(|report| {
+            let is_news = (&report.groups, &report.failures, &report.obstacles) != (&groups, &failures, &obstacles);
+            (report.groups, report.failures, report.obstacles) = (groups, failures, obstacles);
+            is_news
+        });
+    }
+
+    async fn round(&mut self, request: Request) -> impl Future<Output = ()> + use<> {
+        let (me, state, view) = (self.inputs.me.clone(), self.inputs.state.borrow().clone(), self.inputs.view.borrow().clone());
+        let mut jobs = blocking(move || on_demand::jobs(&me, &state, &view)).await;
+        jobs.iter_mut().for_each(|(_, job)| job.passed_before = self.tracker.has_passed(&job.key));
+        self.prepare(&jobs.iter().map(|(_, job)| Family::of(&job.endpoint.address.ip())).collect()).await;
+        let origin = self.host.origin.clone();
+        async move { drop(request.send(on_demand::run(jobs, origin).await)) }
+    }
+}
